@@ -270,8 +270,8 @@ static bool has_alternatives(struct str text)
                 return true;
             i++;
             break;
-        case '[': /* its end is not worth finding: every '|' behind counts, wherever it is */
-            return str_find_byte(str_from(text, i), '|') != STR_NPOS;
+        case '[': /* its end is not worth finding: every '|' behind counts, and every ')' that could end the anchors' group */
+            return str_find_byte(str_from(text, i), '|') != STR_NPOS || str_find_byte(str_from(text, i), ')') != STR_NPOS;
         case '(':
             depth++;
             break;
@@ -291,12 +291,19 @@ static bool has_alternatives(struct str text)
     return false;
 }
 
+/* Flags, as in a(?i)*, are no operand: a quantifier behind them belongs to what stands before. */
+static bool may_reach_quantifier(const struct parser *p)
+{
+    struct str rest = str_from(p->text, p->pos);
+    return at_quantifier(p) || (str_starts(rest, STR("(?")) && !str_starts(rest, STR("(?:")));
+}
+
 static struct str parse_prefix(struct parser *p)
 {
     struct str run;
     if (has_alternatives(p->text) || !parse_run(p, &run))
         return STR_EMPTY;
-    if (at_quantifier(p)) { /* the last character may be repeated or absent */
+    if (may_reach_quantifier(p)) { /* the last character may be repeated or absent */
         size_t size;
         (void)utf8_decode_last(run, &size);
         run.n -= size;

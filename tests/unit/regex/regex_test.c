@@ -114,6 +114,7 @@ static void prefix_is_what_every_match_starts_with(void **state)
     } cases[] = {
         { "abc.*", "abc" }, { "abc?", "ab" },   { "abé*", "ab" }, { "ab|ac", "a" },  { "ab\\d|c", "" },
         { "(a|b)", "" },    { "a\\.b.+", "a.b" }, { ".*a", "" },  { "ab\\d+", "ab" }, { "a[|]b|c", "" },
+        { "ab(?)?", "a" },  { "ab(?i)*", "a" },   { "ab(?:c)*", "ab" }, { "ab\\Q\\E*", "" }, { "a[b])?(", "" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct regex *re = compile(cases[i].text, REGEX_ANCHORED);
