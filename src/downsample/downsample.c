@@ -3,7 +3,9 @@
  * W1  Raw samples are cut at the end of a window, so that no window is in two chunks.
  * W2  Aggregates are cut along their chunks only: the first and last value in a counter's chunk are those of the raw series, and have to
  *     stay at a chunk's ends.
- * W3  A chunk holds floats or histograms; where a series goes over from one to the other, it begins anew. */
+ * W3  A chunk holds floats or histograms; where a series goes over from one to the other, it begins anew.
+ * W4  Chunks come from a bucket that others write to: their kinds, order and numbers are checked before an encoder, which asserts them,
+ *     sees them. */
 #include "downsample/downsample_int.h"
 
 #include "base/mem.h"
@@ -31,6 +33,18 @@ size_t chunks_wanted(int64_t mint, int64_t maxt, int64_t from_ms, int64_t to_ms,
     while (points / n > CHUNK_POINTS_MAX)
         n++;
     return n;
+}
+
+bool check_order(int64_t before, int64_t t, struct err *err)
+{
+    return t >= before || err_set(err, ERR_CORRUPT, "chunks of one series overlap at %lld", (long long)t);
+}
+
+bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err)
+{
+    const size_t room = XOR_SAMPLES_MAX - 4; /* a part of a window at each end, and a counter's first and last value */
+    return n < room || ((uint64_t)maxt - (uint64_t)mint) / (uint64_t)resolution_ms < room ||
+           err_set(err, ERR_LIMIT, "%zu samples are too far apart for one chunk", n);
 }
 
 bool add_chunk(struct downsampler *d, const struct aggr_chunk *c, int64_t mint, int64_t maxt, struct chunk_list *out, struct err *err)
@@ -79,6 +93,8 @@ static bool from_raw(struct downsampler *d, struct raw_sample *v, size_t n, stru
         while (to < n && v[to].t <= end)
             to++;
         size_t count = without(is_nan, v + from, to - from);
+        if (count && !check_room(v[from].t, v[from + count - 1].t, count, d->to_ms, err))
+            return false;
         if (count && !(is_histogram(&v[from]) ? histograms_from_raw : floats_from_raw)(d, v + from, count, out, err))
             return false;
     }
@@ -99,6 +115,8 @@ static bool downsample_raw(struct downsampler *d, const struct chunk_list *in, s
         size_t before = s->n;
         if (!raw_decode(&in->v[i], INT64_MIN, INT64_MAX, NULL, in->arena, s, err))
             return false;
+        if (before > 0 && s->n > before && !check_order(s->v[before - 1].t, s->v[before].t, err))
+            return false;
         if (s->n > before)
             s->n = before + without(is_stale, s->v + before, s->n - before);
     }
@@ -111,6 +129,17 @@ static bool has_histograms(const struct aggr_chunk *c)
 {
     uint8_t e = c->parts[AGGR_COUNTER].encoding;
     return e != CHUNK_NONE && !chunk_encoding_is_float(e);
+}
+
+/* Sum and counter are of one kind; everything else is floats. */
+static bool check_kinds(const struct aggr_chunk *c, struct err *err)
+{
+    for (size_t a = 0; a < AGGREGATES; a++) {
+        bool floats = !has_histograms(c) || (a != AGGR_SUM && a != AGGR_COUNTER);
+        if (c->parts[a].encoding != CHUNK_NONE && chunk_encoding_is_float(c->parts[a].encoding) != floats)
+            return err_set(err, ERR_CORRUPT, "an aggregate chunk mixes floats and histograms");
+    }
+    return true;
 }
 
 static bool from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n, int64_t mint, int64_t maxt, struct chunk_list *out,
@@ -135,7 +164,7 @@ static bool downsample_aggregates(struct downsampler *d, const struct chunk_list
     for (size_t i = 0; i < in->n; i++) {
         if (in->v[i].encoding != CHUNK_AGGR)
             return err_set(err, ERR_CORRUPT, "a chunk of encoding %u in a downsampled block", in->v[i].encoding);
-        if (!aggr_chunk_decode(in->v[i].bytes, &v[i], err))
+        if (!aggr_chunk_decode(in->v[i].bytes, &v[i], err) || !check_kinds(&v[i], err))
             return false;
     }
     for (size_t from = 0, to; from < in->n; from = to) {

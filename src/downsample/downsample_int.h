@@ -13,6 +13,11 @@ static inline int64_t window_end(int64_t t, int64_t resolution_ms)
 /* Into how many chunks a series goes: about 140 points each, were it as dense as it looks. */
 size_t chunks_wanted(int64_t mint, int64_t maxt, int64_t from_ms, int64_t to_ms, size_t samples);
 
+/* ERR_CORRUPT where times go back, as those of chunks that overlap do. */
+MUST_CHECK bool check_order(int64_t before, int64_t t, struct err *err);
+/* ERR_LIMIT unless a chunk has room for the windows of n samples from mint to maxt. */
+MUST_CHECK bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err);
+
 /* A chunk of floats out of n > 0 raw samples, none of them NaN. */
 MUST_CHECK bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n, struct chunk_list *out, struct err *err);
 /* Out of n chunks of finer aggregates. */

@@ -1,7 +1,6 @@
 /* Windows of floats. The order of additions is upstream's, because sums are compared bit for bit. */
 #include "downsample/downsample_int.h"
 
-
 #include <float.h>
 #include <math.h>
 
@@ -125,11 +124,19 @@ static void put_one(void *arg, int64_t t, const struct window *w)
 
 static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a, struct err *err)
 {
-    columns_reset(&d->columns);
+    struct columns *c = &d->columns;
+    int64_t maxt = INT64_MIN, mint = INT64_MAX;
+    columns_reset(c);
     for (size_t i = 0; i < n; i++)
-        if (!aggr_part_read(&v[i].parts[a], &d->columns, err))
+        if (!aggr_part_read(&v[i].parts[a], c, err))
             return false;
-    return true;
+    for (size_t i = 0; i < c->n; i++) {
+        if (a != AGGR_COUNTER && !check_order(maxt, c->t[i], err)) /* a counter's replay leaves out what goes back */
+            return false;
+        mint = c->t[i] < mint ? c->t[i] : mint;
+        maxt = c->t[i] > maxt ? c->t[i] : maxt;
+    }
+    return check_room(mint, maxt, c->n, d->to_ms, err);
 }
 
 /* As one counter without resets, and what the last raw value was. */

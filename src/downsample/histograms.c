@@ -51,6 +51,8 @@ static bool window_add(struct window *w, const struct float_histogram *sample)
     struct histogram_notes notes = { 0 };
     struct float_histogram h, delta;
     bool ok = true;
+    if ((sample->schema == HISTOGRAM_SCHEMA_CUSTOM) != (w->schema == HISTOGRAM_SCHEMA_CUSTOM))
+        return false;
     float_histogram_copy(a, sample, &h);
     if (h.schema > w->schema)
         float_histogram_reduce(a, &h, w->schema);
@@ -144,7 +146,7 @@ static bool put_all(struct making *m, int64_t t, struct window *w)
 
 static int32_t coarsest(const struct raw_sample *v, size_t n)
 {
-    int32_t schema = INT32_MAX;
+    int32_t schema = HISTOGRAM_SCHEMA_MAX;
     for (size_t i = 0; i < n; i++) {
         int32_t s = v[i].h ? v[i].h->schema : v[i].fh->schema;
         schema = s < schema ? s : schema;
@@ -227,7 +229,11 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
         if (c.encoding != CHUNK_NONE && !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, arena, &d->samples, err))
             return false;
     }
-    return true;
+    const struct raw_samples *s = &d->samples;
+    for (size_t i = 1; i < s->n; i++)
+        if (!check_order(s->v[i - 1].t, s->v[i].t, err))
+            return false;
+    return s->n == 0 || check_room(s->v[0].t, s->v[s->n - 1].t, s->n, d->to_ms, err);
 }
 
 /* Counts of histograms, added up by window. */

@@ -1,12 +1,13 @@
-/* Chunks of any bytes, downsampled: refused, or made into chunks that can be read. Input: a byte that says from which resolution, then for
- * each chunk its encoding, its length in two bytes, and the bytes. */
-#include "base/bytes.h"
+/* Chunks of any bytes, downsampled: refused, or made into chunks that can be read and downsampled again.
+ *
+ * Input: a byte that says from which resolution, then pieces that 0xfe ends, each an encoding and bytes. A piece is a raw chunk; or one of
+ * the parts of an aggregate chunk, and the bits above its encoding say which of them. */
 #include "base/mem.h"
-#include "block/bytes.h"
 #include "block/chunkenc/chunk.h"
 #include "downsample/downsample.h"
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+#define FIVE_MINUTES_MS 300000
+#define HOUR_MS         3600000
 
 static void check(const struct chunk_list *out)
 {
@@ -15,37 +16,60 @@ static void check(const struct chunk_list *out)
     struct err err;
     for (size_t i = 0; i < out->n; i++) {
         bool ok = aggr_chunk_decode(out->v[i].bytes, &aggr, &err);
-        for (size_t k = 0; ok && k < AGGREGATES; k++)
+        for (size_t k = 0; ok && k < AGGREGATES; k++) {
+            columns_reset(&c);
             ok = aggr_part_read(&aggr.parts[k], &c, &err);
+        }
         ASSERT(ok && out->v[i].mint <= out->v[i].maxt);
     }
     columns_deinit(&c);
 }
 
+static void downsample(const struct chunk_list *in, int64_t from_ms)
+{
+    struct downsampler d = { .from_ms = from_ms, .to_ms = from_ms ? HOUR_MS : FIVE_MINUTES_MS };
+    struct chunk_list out = { .arena = in->arena };
+    struct err err;
+    if (in->n && downsample_series(&d, in, &out, &err)) {
+        check(&out);
+        if (from_ms == 0)
+            downsample(&out, d.to_ms);
+    }
+    downsampler_deinit(&d);
+    chunk_list_deinit(&out);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct cursor in = cursor_of(data, size);
-    bool raw = get_u8(&in) & 1;
-    struct downsampler d = { .from_ms = raw ? 0 : 300000, .to_ms = raw ? 300000 : 3600000 };
+    if (size == 0)
+        return 0;
+    bool raw = data[0] & 1;
+    struct aggr_chunk aggr = { 0 };
+    struct buf encoded = { 0 };
     struct arena a;
     struct err err;
-    int64_t t = 0;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct chunk_list list = { .arena = &a }, out = { .arena = &a };
-    while (cursor_more(&in)) {
-        uint8_t encoding = get_u8(&in);
-        uint16_t n = (uint16_t)(get_u8(&in) << 8 | get_u8(&in));
-        struct encoded_chunk c = { .mint = t, .maxt = t + 1000, .encoding = raw ? encoding : CHUNK_AGGR };
-        c.bytes = take_bytes(&in, n < cursor_left(&in) ? n : cursor_left(&in));
-        t += 2000;
+    struct chunk_list list = { .arena = &a };
+    for (size_t from = 1, to; from + 2 <= size; from = to + 1) {
+        for (to = from + 2; to < size && data[to] != 0xfe;)
+            to++;
+        struct encoded_chunk c = { .mint = (int64_t)from, .maxt = (int64_t)to, .encoding = data[from] & 7,
+                                   .bytes = str_of((const char *)data + from + 1, to - from - 1) };
+        if (!raw) {
+            for (size_t k = 0; k < AGGREGATES; k++)
+                if (data[from] >> (3 + k) & 1)
+                    aggr.parts[k] = (struct aggr_part){ c.encoding, c.bytes };
+            buf_reset(&encoded);
+            aggr_chunk_encode(&aggr, &encoded);
+            c.encoding = CHUNK_AGGR;
+            c.bytes = buf_view(&encoded);
+        }
         if (!chunk_list_add(&list, &c, &err))
             break;
     }
-    if (list.n && downsample_series(&d, &list, &out, &err))
-        check(&out);
-    downsampler_deinit(&d);
+    downsample(&list, raw ? 0 : FIVE_MINUTES_MS);
+    buf_deinit(&encoded);
     chunk_list_deinit(&list);
-    chunk_list_deinit(&out);
     arena_deinit(&a);
     return 0;
 }

@@ -11,8 +11,6 @@
 
 #include <math.h>
 
-#define SCHEMA_LOWEST (-9)
-
 static bool damaged(struct err *err, const char *what)
 {
     return err_set(err, ERR_CORRUPT, "histogram chunk: %s", what);
@@ -73,7 +71,7 @@ static bool read_layout(struct histogram_reader *h, struct err *err)
     size_t negative = 0;
     h->zero_threshold = read_threshold(&h->r);
     int64_t schema = bit_reader_varbit_int(&h->r);
-    if (schema != HISTOGRAM_SCHEMA_CUSTOM && (schema < SCHEMA_LOWEST || schema > HISTOGRAM_SCHEMA_STORED_MAX))
+    if (schema != HISTOGRAM_SCHEMA_CUSTOM && (schema < HISTOGRAM_SCHEMA_MIN || schema > HISTOGRAM_SCHEMA_STORED_MAX))
         return damaged(err, "unknown schema");
     h->schema = (int32_t)schema;
     if (!read_spans(h, &h->positive_spans, &h->positive_spans_count, &h->positive_buckets, err) ||

@@ -282,7 +282,7 @@ static void decode_samples_v2(struct record *r, struct cursor *c)
 
 static bool schema_known(int32_t schema)
 {
-    return schema == HISTOGRAM_SCHEMA_CUSTOM || (schema >= -9 && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
+    return schema == HISTOGRAM_SCHEMA_CUSTOM || (schema >= HISTOGRAM_SCHEMA_MIN && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
 }
 
 static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int64_t t, bool is_float)

@@ -199,12 +199,42 @@ static void histograms_are_added_up_and_counted_on(void **state)
     end(&hour);
 }
 
+static void refused(struct fixture *f, const char *why)
+{
+    struct err err = { 0 };
+    assert_false(downsample_series(&f->d, &f->in, &f->out, &err));
+    assert_non_null(strstr(err.text, why));
+    end(f);
+}
+
+static void what_no_encoder_takes_is_refused(void **state)
+{
+    (void)state;
+    struct fixture f;
+    struct buf bytes = { 0 };
+    struct err err;
+    begin(&f, 0, 5 * MINUTE);
+    give(&f, &(struct raw_sample){ .t = 9 * MINUTE }, 1);
+    give(&f, &(struct raw_sample){ .t = 1 * MINUTE }, 1);
+    refused(&f, "overlap");
+
+    begin(&f, 5 * MINUTE, 60 * MINUTE);
+    give(&f, &(struct raw_sample){ .t = MINUTE }, 1);
+    give(&f, &(struct raw_sample){ .t = MINUTE, .fh = &(struct float_histogram){ 0 } }, 1);
+    aggr_chunk_encode(&(struct aggr_chunk){ .parts = { [AGGR_SUM] = { f.in.v[0].encoding, f.in.v[0].bytes },
+                                                       [AGGR_COUNTER] = { f.in.v[1].encoding, f.in.v[1].bytes } } }, &bytes);
+    f.in.n = 0;
+    assert_true(chunk_list_add(&f.in, &(struct encoded_chunk){ .encoding = CHUNK_AGGR, .bytes = buf_view(&bytes) }, &err));
+    refused(&f, "mixes floats and histograms");
+    buf_deinit(&bytes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(five_minutes_of_raw_samples),       cmocka_unit_test(an_hour_of_five_minutes),
         cmocka_unit_test(infinities_have_no_finite_minimum), cmocka_unit_test(long_series_are_cut_between_windows),
-        cmocka_unit_test(histograms_are_added_up_and_counted_on),
+        cmocka_unit_test(histograms_are_added_up_and_counted_on), cmocka_unit_test(what_no_encoder_takes_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
