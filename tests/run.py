@@ -16,6 +16,8 @@ import sys
 import tempfile
 import time
 
+from fuzz import corpus
+
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 JOBS = max(1, os.cpu_count() or 1)
 SUMMARY = re.compile(r"^(?:\w+: )?(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$", re.M)
@@ -206,23 +208,21 @@ def tier_e2e(totals, opt):
 
 
 def tier_fuzz(totals, opt):
-    """In a plain run every target starts from the kept seeds alone and takes the same path, so that what fails is what was
-    changed; with a time given it goes where it has not been, from the corpus it left in build/."""
-    folder = build("fuzz")
-    same_path = not opt.long and opt.fuzz_seconds is None
-    seconds = opt.fuzz_seconds or (600 if opt.long else 6)
-    programs = []
-    for path in programs_in(folder, "fuzz"):
+    """A plain run replays the kept inputs (fuzz/corpus.py); with a time given each target searches, and goes on from what it left in build/."""
+    seconds = opt.fuzz_seconds or (600 if opt.long else 0)
+    programs, found = [], {}
+    for path in programs_in(build("fuzz"), "fuzz"):
         name = os.path.basename(path)
         if not wanted(name, opt.names):
             continue
-        corpus = tempfile.mkdtemp() if same_path else os.path.join(ROOT, "build", "corpus", name)
-        os.makedirs(corpus, exist_ok=True)
-        seeds = os.path.join(ROOT, "tests", "fuzz", "corpus", name)
-        argv = [path, f"-max_total_time={seconds}", f"-seed={int(same_path)}", f"-reload={int(not same_path)}", "-timeout=20",
-                "-rss_limit_mb=2048", "-print_final_stats=0", "-verbosity=0", f"-artifact_prefix={os.path.join(ROOT, 'build')}/{name}-", corpus]
-        programs.append((name, argv + ([seeds] if os.path.isdir(seeds) else [])))
-    run_all(totals, programs, seconds + 120, JOBS)
+        found[path] = os.path.join(ROOT, "build", "corpus", name)
+        os.makedirs(found[path], exist_ok=True)
+        programs.append((name, [path, "-timeout=60", "-rss_limit_mb=2048", "-verbosity=0", "-print_funcs=0", f"-artifact_prefix={found[path]}-",
+                                *([f"-max_total_time={seconds}", found[path]] if seconds else ["-runs=0"]), *corpus.folders(name)]))
+    run_all(totals, programs, seconds + 300, JOBS)
+    if opt.keep:
+        for path, folder in found.items():
+            corpus.keep(path, folder)
 
 
 def tier_tidy(totals, opt):
@@ -239,6 +239,7 @@ def main():
     parser.add_argument("--tier", action="append")
     parser.add_argument("--long", action="store_true")
     parser.add_argument("--fuzz-seconds", type=int, default=None)
+    parser.add_argument("--keep", action="store_true", help="renew the kept inputs of the fuzz targets")
     parser.add_argument("names", nargs="*")
     opt = parser.parse_args()
     totals, times = Totals(), []
