@@ -5,6 +5,7 @@
  * P3  The parser allocates only to grow `spans` and `scratch`, which it keeps. */
 #include "expfmt/parse.h"
 
+#include "base/bytes.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
@@ -291,6 +292,38 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     return true;
 }
 
+/* Where the first quote, backslash, line end or byte beyond ASCII is, from text[at] on; text.n if that is in the last eight. */
+static size_t plain_until(struct str text, size_t at)
+{
+    const uint64_t each = 0x0101010101010101u;
+    for (; text.n - at >= 8; at += 8) {
+        uint64_t x = get_le64(text.p + at);
+        uint64_t found = (((x ^ each * '"') - each) | ((x ^ each * '\\') - each) | ((x ^ each * '\n') - each) | x) & each * 0x80;
+        if (found)
+            return at + (size_t)__builtin_ctzll(found) / 8;
+    }
+    return text.n;
+}
+
+/* name="value" with nothing to undo or to check, as nearly all are. False, with nothing changed: take_item() has to look. */
+static bool take_plain_item(struct expfmt_parser *p, size_t *at, size_t base)
+{
+    const struct str text = p->text;
+    size_t name = *at, equals = name;
+    while (equals < text.n && expfmt_class[(uint8_t)text.p[equals]] & CLASS_LABEL)
+        equals++;
+    if (!(expfmt_class[(uint8_t)text.p[name]] & CLASS_LABEL_START) || text.n - equals < 2 || memcmp(text.p + equals, "=\"", 2) != 0)
+        return false;
+    size_t value = equals + 2, end = plain_until(text, value);
+    if (end == text.n || text.p[end] != '"' || end - base > UINT32_MAX || p->spans_capacity - p->spans_count < 2)
+        return false;
+    p->spans[p->spans_count] = (struct expfmt_span){ (uint32_t)(name - base), (uint32_t)(equals - name), false };
+    p->spans[p->spans_count + 1] = (struct expfmt_span){ (uint32_t)(value - base), (uint32_t)(end - value), false };
+    p->spans_count += 2;
+    *at = end + 1;
+    return true;
+}
+
 bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar, struct err *err)
 {
     struct str text = p->text;
@@ -320,7 +353,7 @@ bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict
             break;
         if (p->spans_count >= 2 * EXPFMT_LABELS_MAX)
             return err_set(err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
-        if (!take_item(p, at, base, strict, exemplar, err))
+        if (!take_plain_item(p, at, base) && !take_item(p, at, base, strict, exemplar, err))
             return false;
         first = false;
     }
@@ -518,36 +551,51 @@ bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known)
     return true;
 }
 
-/* "123.45\n" at text[at]: what nearly all values are. At most 15 digits, so that the quotient of two exact doubles is the
- * nearest double. False, with nothing changed: it is something else, or the text ends in it. */
-static bool plain_value(struct expfmt_parser *p, size_t at)
+/* Appends up to eight digits at s to *m, and says how many. Eight bytes are there. No branch depends on the number's length.
+ * After Lemire, "Number Parsing at a Gigabyte per Second". */
+static inline unsigned take_digits(const char *s, uint64_t *m)
 {
-    static const double powers[] = { 1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15 };
-    enum { DIGITS_MAX = 15 };
-    if (p->text.n - at < DIGITS_MAX + 4)
+    static const uint32_t scale[] = { 1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000 };
+    uint64_t x = get_le64(s) ^ 0x3030303030303030u, others = ((x + 0x7676767676767676u) | x) & 0x8080808080808080u;
+    unsigned n = others ? (unsigned)__builtin_ctzll(others) / 8 : 8;
+    x = x << (32 - 4 * n) << (32 - 4 * n);
+    x = (x * 10 + (x >> 8)) & 0x00ff00ff00ff00ffu;
+    x = (x * 100 + (x >> 16)) & 0x0000ffff0000ffffu;
+    *m = *m * scale[n] + (uint32_t)(x * 10000 + (x >> 32));
+    return n;
+}
+
+static inline unsigned take_sixteen_digits(const char *s, uint64_t *m)
+{
+    unsigned n = take_digits(s, m);
+    return n < 8 ? n : n + take_digits(s + 8, m);
+}
+
+/* At most 15 digits and a power of ten up to 22, so that the product or quotient of two exact doubles is the nearest double. */
+bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
+{
+    static const double powers[] = { 1,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,  1e8,  1e9,  1e10, 1e11,
+                                     1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
+    enum { DIGITS_MAX = 15, POWER_MAX = 22, LOOKED_AT_MAX = 1 + 16 + 1 + 16 + 2 + 8 + 1 };
+    if (p->text.n - at < LOOKED_AT_MAX)
         return false;
     const char *s = p->text.p + at;
-    uint64_t m = 0;
-    unsigned d;
     bool negative = *s == '-';
-    s += negative;
-    const char *from = s;
-    while ((d = (unsigned)(uint8_t)*s - '0') < 10 && s - from <= DIGITS_MAX) {
-        m = m * 10 + d;
-        s++;
-    }
-    ptrdiff_t digits = s - from, decimals = 0;
+    uint64_t m = 0, exponent = 0;
+    unsigned digits = take_sixteen_digits(s + negative, &m), decimals = 0;
+    s += negative + digits;
     if (*s == '.') {
-        const char *dot = s++;
-        while ((d = (unsigned)(uint8_t)*s - '0') < 10 && s - from <= DIGITS_MAX + 1) {
-            m = m * 10 + d;
-            s++;
-        }
-        decimals = s - dot - 1;
+        decimals = take_sixteen_digits(s + 1, &m);
+        s += 1 + decimals;
     }
-    if (*s != '\n' || digits == 0 || digits + decimals > DIGITS_MAX)
+    int64_t power = -(int64_t)decimals;
+    if (*s == 'e' && (s[1] == '+' || s[1] == '-') && take_digits(s + 2, &exponent) == 2) {
+        power += s[1] == '-' ? -(int64_t)exponent : (int64_t)exponent;
+        s += 4;
+    }
+    if (*s != '\n' || digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX || power > POWER_MAX)
         return false;
-    double v = decimals ? (double)m / powers[decimals] : (double)m;
+    double v = power < 0 ? (double)(int64_t)m / powers[-power] : (double)(int64_t)m * powers[power];
     p->value = negative ? -v : v;
     p->at = (size_t)(s - p->text.p) + 1;
     return true;
@@ -558,7 +606,7 @@ bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *
 {
     *hit = goes_on_with(p, known, ' ');
     size_t at = p->at, after = at + known.n + 1;
-    if (LIKELY(*hit) && plain_value(p, after)) {
+    if (LIKELY(*hit) && expfmt_plain_value(p, after)) {
         entry_reset(p);
         p->spans_known = false;
         p->entry_at = at;

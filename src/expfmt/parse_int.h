@@ -39,6 +39,9 @@ bool expfmt_quoted(struct str text, size_t *at, bool newline, bool *escaped);
 MUST_CHECK bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, struct err *err);
 /* Go's ParseFloat as the parsers take it: no hex, no underscore. */
 MUST_CHECK bool expfmt_float(struct str s, double *v, struct err *err);
+/* "123.45\n", or "1.2345e+06\n" as Go writes it, at text[at]: what nearly all values are. Sets p->value and moves to the next line.
+ * False, with nothing changed: it is something else, or near the end of the text. */
+bool expfmt_plain_value(struct expfmt_parser *p, size_t at);
 void expfmt_push(struct expfmt_parser *p, size_t from, size_t n, bool escaped, size_t base);
 /* \" \\ \n undone; other backslashes stay. quote false: \" stays, too (text HELP). */
 void expfmt_unescape(struct buf *out, struct str s, bool quote);

@@ -81,6 +81,8 @@ bool openmetrics_rest(struct expfmt_parser *p, struct err *err)
     size_t line = (size_t)(p->series.p - p->text.p);
     if (!take(p, ' '))
         return expfmt_fail(p, err, line, "expected value after metric");
+    if (expfmt_plain_value(p, p->at))
+        return true;
     struct str token = take_token(p);
     if (!expfmt_float(token, &p->value, err))
         return expfmt_fail_in(p, err, line);

@@ -53,6 +53,8 @@ bool text_rest(struct expfmt_parser *p, struct err *err)
     size_t line = (size_t)(p->series.p - p->text.p);
     skip_blanks(p);
     size_t from = p->at;
+    if (expfmt_plain_value(p, from))
+        return true;
     while (p->at < p->text.n && !is_blank(p->text.p[p->at]) && p->text.p[p->at] != '\n' && p->text.p[p->at] != '{')
         p->at++;
     if (p->at == from)
@@ -85,11 +87,11 @@ static bool take_series(struct expfmt_parser *p, size_t line, struct err *err)
     } else {
         if (!(expfmt_class[(uint8_t)peek(p)] & CLASS_NAME_START))
             return expfmt_fail(p, err, line, "expected a valid start token");
-        while (p->at < p->text.n && expfmt_class[(uint8_t)p->text.p[p->at]] & CLASS_NAME)
-            p->at++;
+        for (end = p->at; end < p->text.n && expfmt_class[(uint8_t)p->text.p[end]] & CLASS_NAME;)
+            end++;
+        p->at = end;
         p->has_name = true;
         p->name = (struct expfmt_span){ 0, u32_from_size(p->at - line), false };
-        end = p->at;
         size_t brace = p->at;
         while (brace < p->text.n && is_blank(p->text.p[brace]))
             brace++;

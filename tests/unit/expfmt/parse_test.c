@@ -5,6 +5,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/num.h"
+#include "base/rng.h"
 #include "expfmt/parse.h"
 
 /* What a page is, a line an entry: "S <series> <value> [time] [# <exemplar> <value>]", "T family type", "H family text", ... */
@@ -130,6 +132,33 @@ static void a_known_line_is_a_comparison(void **state)
     expfmt_parser_deinit(&p);
 }
 
+static void values_are_the_nearest_doubles_on_the_short_way_too(void **state)
+{
+    (void)state;
+    struct expfmt_parser p = { 0 };
+    struct buf page = { 0 };
+    struct err err;
+    enum expfmt_entry e;
+    struct rng r;
+    rng_seed(&r, 1);
+    for (int i = 0; i < 100000; i++) {
+        double wanted;
+        buf_reset(&page);
+        buf_c(&page, i % 3 ? "m " : "m -");
+        for (uint64_t digits = 1 + rng_u64(&r) % 18, dot = rng_u64(&r) % 20, k = 0; k < digits; k++)
+            buf_printf(&page, "%c%s", (int)('0' + rng_u64(&r) % 10), k == dot ? "." : "");
+        if (i % 2)
+            buf_printf(&page, "e%+03d", (int)(rng_u64(&r) % 80) - 40);
+        assert_true(num_parse_f64(str_from(buf_view(&page), 2), &wanted, NULL));
+        buf_fill(&page, '\n', 64);
+        expfmt_parser_init(&p, EXPFMT_SYNTAX_TEXT, buf_view(&page));
+        assert_true(expfmt_next(&p, &e, &err));
+        assert_memory_equal(&p.value, &wanted, sizeof wanted);
+    }
+    buf_deinit(&page);
+    expfmt_parser_deinit(&p);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -138,6 +167,7 @@ int main(void)
         cmocka_unit_test(each_place_of_an_openmetrics_line_is_checked),
         cmocka_unit_test(labels_are_sorted_and_doubles_told),
         cmocka_unit_test(a_known_line_is_a_comparison),
+        cmocka_unit_test(values_are_the_nearest_doubles_on_the_short_way_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
