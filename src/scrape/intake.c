@@ -33,6 +33,7 @@ void intake_begin(struct intake *in, const struct intake_page *page)
     in->page = *page;
     in->counts = (struct intake_counts){ 0 };
     in->appended = 0;
+    in->steady_max = page->t > page->t_max ? 0 : r->config->limits.samples ? r->config->limits.samples : UINT64_MAX;
     in->too_many = in->too_fine = false;
     expfmt_parser_init(&in->parser, page->syntax, page->body);
     in->parser.seed = in->seed;
@@ -271,6 +272,30 @@ static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark m
     return true;
 }
 
+/* The expected series with a number and nothing else, within the job's limit: nearly every line. */
+static bool is_steady(const struct intake *in, const struct known *k)
+{
+    return k->kind == KNOWN_SERIES && k->seen != in->page.cache->round && !in->parser.has_t && !in->parser.has_exemplar &&
+           in->appended < in->steady_max;
+}
+
+/* What take_sample() comes to for such a line. */
+static bool take_steady(struct intake *in, struct known *k, struct err *err)
+{
+    enum append_status status = append_sample(in->page.appender, &k->ref, NULL, in->page.t, in->parser.value);
+    if (UNLIKELY(status == APPEND_UNKNOWN_SERIES))
+        return take_sample(in, k, (struct expfmt_mark){ k->hash, k->n }, err);
+    in->counts.scraped++;
+    in->appended++;
+    if (UNLIKELY(status != APPEND_OK) && !count_refusal(in, status, err))
+        return false;
+    k->seen = in->page.cache->round;
+    cache_pass(&in->walk, k);
+    cache_track(&in->walk, k, status == APPEND_OK);
+    in->counts.kept++;
+    return true;
+}
+
 /* The line that the page went on with: the expected one, or wherever it is known. */
 static struct known *recognise(struct intake *in, struct expfmt_mark mark, bool comment)
 {
@@ -358,7 +383,7 @@ enum intake_state intake_go_on(struct intake *in, size_t lines, struct err *err)
             mark = expfmt_mark(p, entry);
             k = recognise(in, mark, false);
         }
-        if (!take_sample(in, k, mark, err))
+        if (!(LIKELY(hit && is_steady(in, k)) ? take_steady(in, k, err) : take_sample(in, k, mark, err)))
             return INTAKE_FAILED;
     }
     return INTAKE_MORE;

@@ -50,6 +50,7 @@ struct intake {
     struct arena memory; /* of one series */
     uint64_t seed;
     uint64_t appended;   /* against the sample limit */
+    uint64_t steady_max; /* while fewer are appended, no limit is near */
     bool too_many, too_fine;
     struct exemplar *exemplars;
     size_t exemplars_capacity;

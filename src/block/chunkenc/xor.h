@@ -5,6 +5,7 @@
 #ifndef TOCSIN_BLOCK_CHUNKENC_XOR_H
 #define TOCSIN_BLOCK_CHUNKENC_XOR_H
 
+#include "base/bytes.h"
 #include "base/err.h"
 #include "base/str.h"
 
@@ -39,6 +40,29 @@ struct xor_step {
 /* Advances *s by one sample; `partial` is the chunk's last byte (ignored if it is full or there is none). t must be
  * greater than s->t (or equal, in the counters of aggr.h alone) and s->n below XOR_SAMPLES_MAX. */
 void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step);
+
+#define XOR_STEADY_ROOM 8
+/* The short way of xor_append(), for a sample that comes in step and whose value is the last one or fits the window in force. `last` is
+ * the chunk's last byte, with XOR_STEADY_ROOM bytes to write to from there on. Advances s->bits and s->n; s->t and s->v are left to the
+ * caller, who may share them with other threads. False, and nothing changed: it is no such sample. */
+static inline bool xor_append_steady(struct xor_state *s, uint8_t *last, int64_t t, uint64_t v)
+{
+    uint64_t x = v ^ s->v, code = 0;
+    unsigned length = 2, used = ((s->bits - 1) & 7) + 1;
+    if (s->n < 2 || (uint64_t)t - (uint64_t)s->t != s->delta)
+        return false;
+    if (x != 0) {
+        unsigned width = 64u - s->lead - s->trail; /* without a window `lead` is above any count of zeros */
+        if (__builtin_clzll(x) < s->lead || __builtin_ctzll(x) < s->trail || width > 53)
+            return false;
+        code = UINT64_C(2) << width | x >> s->trail;
+        length = 3 + width;
+    }
+    put_be64(last, (uint64_t)*last << 56 | code << (64 - used - length));
+    s->bits += length;
+    s->n++;
+    return true;
+}
 
 /* A chunk with memory of its own, where nobody counts bytes. Zeroed is empty; n = 0 in `state` empties it, capacity kept. */
 struct xor_chunk {

@@ -18,6 +18,7 @@
 #include "base/utf8.h"
 
 #define RECORD_BYTES   (1u << 20)
+#define SERIES_AHEAD   8 /* records that are asked for before their turn */
 #define EXEMPLAR_RUNES 128
 #define KEEP_BYTES     (1u << 20) /* of a spare appender's buffers */
 
@@ -164,8 +165,8 @@ static bool in_window(const struct head_appender *a, int64_t t)
 }
 
 /* Where a sample at t goes, given the series' newest time. *ooo: out of order. */
-static enum append_status admit(const struct head_appender *a, bool in_order_only, bool has_last, int64_t last, int64_t t,
-                                bool *same_time, bool *ooo)
+static inline enum append_status admit(const struct head_appender *a, bool in_order_only, bool has_last, int64_t last, int64_t t,
+                                       bool *same_time, bool *ooo)
 {
     *ooo = *same_time = false;
     if (t >= a->lowest) {
@@ -207,7 +208,7 @@ static void log_series(struct head_appender *a, struct head_series *s, uint32_t 
 }
 
 /* The series of a live reference; NULL if it is dead. A doomed one is kept by being wanted. */
-static struct head_series *by_ref(struct head *h, series_ref ref, uint32_t *slot)
+static inline struct head_series *by_ref(struct head *h, series_ref ref, uint32_t *slot)
 {
     uint32_t at = (uint32_t)(ref >> 32) - 1;
     if (ref == 0 || at >= SERIES_SEGMENTS * SERIES_PER_SEGMENT || !h->segments[at / SERIES_PER_SEGMENT])
@@ -289,7 +290,7 @@ static void parts_close(struct head_appender *a)
     map64_reset(&a->kinds);
 }
 
-static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, int64_t t)
+static inline struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, int64_t t)
 {
     struct part *p = &a->parts[i];
     if (p->bytes.n > RECORD_BYTES)
@@ -302,7 +303,7 @@ static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, in
     return p;
 }
 
-static struct pending *push(struct head_appender *a, struct head_series *s, uint32_t slot, int64_t t)
+static inline struct pending *push(struct head_appender *a, struct head_series *s, uint32_t slot, int64_t t)
 {
     if (a->n == a->capacity) {
         a->capacity = mem_grow(a->capacity, a->n + 1);
@@ -331,9 +332,21 @@ static bool no_room(struct head_appender *a)
     return UNLIKELY(mapper_pending_bytes(&h->mapper) > most + MAPPER_BUFFER_BYTES);
 }
 
-static enum append_status head_sample(struct appender *base, series_ref *ref, const struct labels *ls, int64_t t, double v)
+static inline __attribute__((always_inline)) enum append_status take_float(struct head_appender *a, struct head_series *s, uint32_t slot,
+                                                                           int64_t t, uint64_t bits)
 {
-    struct head_appender *a = appender_of(base);
+    struct part *p = part_for(a, PART_FLOATS, s->ref, t);
+    record_sample_item(&p->bytes, p->ref0, p->t0, s->ref, t, bits);
+    struct pending *n = push(a, s, slot, t);
+    n->kind = PENDING_FLOAT;
+    n->u.v = bits;
+    series_prefetch(s); /* for the commit, by which it is near */
+    return APPEND_OK;
+}
+
+static __attribute__((noinline)) enum append_status any_sample(struct head_appender *a, series_ref *ref, const struct labels *ls, int64_t t,
+                                                               double v)
+{
     uint32_t slot;
     bool same_time, ooo;
     enum append_status status;
@@ -362,13 +375,22 @@ static enum append_status head_sample(struct appender *base, series_ref *ref, co
     }
     if (UNLIKELY(a->kinds.count > 0))
         note_kind(a, slot, 1 + PART_FLOATS);
-    struct part *p = part_for(a, PART_FLOATS, s->ref, t);
-    record_sample_item(&p->bytes, p->ref0, p->t0, s->ref, t, bits);
-    struct pending *n = push(a, s, slot, t);
-    n->kind = PENDING_FLOAT;
-    n->u.v = bits;
-    series_prefetch(s); /* for the commit, by which it is near */
-    return APPEND_OK;
+    return take_float(a, s, slot, t, bits);
+}
+
+/* Nearly every sample is the newest of a series that is known and logged, in a batch of floats. */
+static enum append_status head_sample(struct appender *base, series_ref *ref, const struct labels *ls, int64_t t, double v)
+{
+    struct head_appender *a = appender_of(base);
+    uint32_t slot;
+    struct head_series *s = a->opened && t >= a->lowest && a->kinds.count == 0 && !no_room(a) ? by_ref(a->h, *ref, &slot) : NULL;
+    if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 || t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED)))
+        return any_sample(a, ref, ls, t, v);
+    if (slot % SERIES_PER_SEGMENT < SERIES_PER_SEGMENT - SERIES_AHEAD) { /* series that were made together are written together */
+        __builtin_prefetch(s + SERIES_AHEAD, 1);
+        __builtin_prefetch(&s[SERIES_AHEAD].ref, 1);
+    }
+    return take_float(a, s, slot, t, f64_bits(v));
 }
 
 static size_t histogram_part(const struct int_histogram *h, const struct float_histogram *fh)

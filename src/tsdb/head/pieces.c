@@ -32,7 +32,7 @@ void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at, 
         size_t place = piece_place(at);
         if (place == 0 && at == had)
             last = add(p, last);
-        size_t room = capacity(at < PIECE_FIRST) - place, k = n < room ? n : room;
+        size_t room = piece_room(at), k = n < room ? n : room;
         memcpy(last->bytes + place, bytes, k);
         bytes += k;
         n -= k;

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #define SLAB_BYTES (64u << 10)
-#define LARGE_POOL (64u << 20) /* from here on slabs are huge pages: what is in them is met in no order */
+#define LARGE_POOL (4u << 20) /* from here on slabs are cut from huge pages: what is in them is met in no order */
 
 _Static_assert(SLAB_BYTES % POOL_LINE == 0, "blocks of a line do not cross one");
 
@@ -42,17 +42,19 @@ void pool_deinit(struct pool *p)
     lock_deinit(&p->slabs_lock);
 }
 
-static uint8_t *new_slab(struct pool *p, size_t *bytes)
+static uint8_t *new_slab(struct pool *p)
 {
-    bool large = atomic_load_explicit(&p->bytes, memory_order_relaxed) >= LARGE_POOL;
-    *bytes = large ? MEM_HUGE_BYTES : SLAB_BYTES;
-    uint8_t *slab = mem_alloc_aligned(large ? MEM_HUGE_BYTES : POOL_LINE, *bytes);
     lock_take(&p->slabs_lock);
-    if ((p->slabs_count & (p->slabs_count - 1)) == 0)
-        p->slabs = mem_realloc_array(p->slabs, p->slabs_count ? 2 * p->slabs_count : 1, sizeof(void *));
-    p->slabs[p->slabs_count++] = slab;
+    if (p->uncut_bytes == 0) {
+        bool large = p->slabs_count >= LARGE_POOL / SLAB_BYTES;
+        p->uncut_bytes = large ? MEM_HUGE_BYTES : SLAB_BYTES;
+        if ((p->slabs_count & (p->slabs_count - 1)) == 0)
+            p->slabs = mem_realloc_array(p->slabs, p->slabs_count ? 2 * p->slabs_count : 1, sizeof(void *));
+        p->slabs[p->slabs_count++] = mem_alloc_aligned(large ? MEM_HUGE_BYTES : POOL_LINE, p->uncut_bytes);
+    }
+    p->uncut_bytes -= SLAB_BYTES;
+    uint8_t *slab = (uint8_t *)p->slabs[p->slabs_count - 1] + p->uncut_bytes;
     lock_give(&p->slabs_lock);
-    atomic_fetch_add_explicit(&p->bytes, *bytes, memory_order_relaxed);
     return slab;
 }
 
@@ -71,7 +73,8 @@ void *pool_take(struct pool *p, size_t size, size_t *got)
         memcpy(&c->free, block, sizeof c->free);
     } else {
         if (c->slab_left < bytes) {
-            c->slab = new_slab(p, &c->slab_left);
+            c->slab = new_slab(p);
+            c->slab_left = SLAB_BYTES;
         }
         block = c->slab;
         c->slab += bytes;

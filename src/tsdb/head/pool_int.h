@@ -7,7 +7,6 @@
 
 #include "base/lock.h"
 
-#include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -26,7 +25,7 @@ struct pool {
     struct lock slabs_lock;
     void **slabs;
     size_t slabs_count;
-    _Atomic uint64_t bytes; /* of slabs */
+    size_t uncut_bytes; /* at the beginning of the newest of them */
 };
 void pool_init(struct pool *p);
 void pool_deinit(struct pool *p);

@@ -126,7 +126,7 @@ int64_t series_mint(const struct head_series *s)
 
 /* ---- commits ---- */
 
-static void remember_old(struct head *h, struct head_series *s, uint32_t slot)
+static __attribute__((noinline)) void remember_old(struct head *h, struct head_series *s, uint32_t slot)
 {
     struct stripe *st = head_stripe(h, s);
     size_t n = 0;
@@ -144,7 +144,7 @@ static void remember_old(struct head *h, struct head_series *s, uint32_t slot)
     st->old[st->old_count++] = (struct old_commit){ slot, s->commit[1], s->before[1] };
 }
 
-static void note_commit(struct head *h, struct head_series *s, uint32_t slot, uint32_t commit)
+static inline void note_commit(struct head *h, struct head_series *s, uint32_t slot, uint32_t commit)
 {
     if (commit != 0 && s->commit[0] != commit) {
         if (UNLIKELY(s->commit[1] != 0 && (isolation_needed(&h->isolation, s->commit[1]) || head_stripe(h, s)->old_count)))
@@ -179,14 +179,21 @@ static void begin_chunk(struct head *h, struct head_series *s, int64_t t)
     s->next_at = range_end(t, h->o.block_ms);
 }
 
-bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v, uint32_t commit)
+static bool floats_are_full(const struct head_series *s, int64_t t)
+{
+    return t >= s->next_at || s->floats.n >= FLOAT_SAMPLES_MAX || xor_bytes(&s->floats) > FLOAT_CHUNK_BYTES_MAX;
+}
+
+/* Not inline: its frame would be paid for by every steady sample. */
+static __attribute__((noinline)) bool append_any_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v,
+                                                       uint32_t commit)
 {
     if (series_reaches(s, t))
         return false;
     if (s->open == OPEN_FLOAT) {
         if (s->floats.n == SAMPLES_PER_CHUNK / 4)
             s->next_at = predict_end(s->chunk_mint, s->floats.t, s->next_at, 4);
-        if (t >= s->next_at || s->floats.n >= FLOAT_SAMPLES_MAX || xor_bytes(&s->floats) > FLOAT_CHUNK_BYTES_MAX)
+        if (floats_are_full(s, t))
             series_cut(h, s);
     } else if (s->open == OPEN_HISTOGRAM) {
         series_cut(h, s);
@@ -211,6 +218,17 @@ bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, i
     s->floats.trail = x.trail;
     set_last(s, t, v);
     set_open(s, OPEN_FLOAT);
+    note_commit(h, s, slot, commit);
+    return true;
+}
+
+bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v, uint32_t commit)
+{
+    size_t last = xor_bytes(&s->floats) - 1;
+    if (s->open != OPEN_FLOAT || t <= s->floats.t || s->floats.n == SAMPLES_PER_CHUNK / 4 || floats_are_full(s, t) ||
+        piece_room(last) < XOR_STEADY_ROOM || !xor_append_steady(&s->floats, s->bytes->bytes + piece_place(last), t, v))
+        return append_any_float(h, s, slot, t, v, commit);
+    set_last(s, t, v);
     note_commit(h, s, slot, commit);
     return true;
 }

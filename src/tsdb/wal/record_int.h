@@ -88,11 +88,15 @@ void record_series_item(struct buf *b, uint64_t ref, struct labels ls);
 void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0);
 static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t, uint64_t v)
 {
-    uint8_t p[2 * UVARINT_MAX + 8];
+    enum { ITEM_BYTES_MAX = 2 * UVARINT_MAX + 8 };
+    if (UNLIKELY(b->capacity - b->n <= ITEM_BYTES_MAX))
+        buf_reserve(b, ITEM_BYTES_MAX);
+    uint8_t *p = (uint8_t *)b->p + b->n;
     size_t n = put_uvarint(p, zigzag((int64_t)(ref - ref0)));
     n += put_uvarint(p + n, zigzag((int64_t)((uint64_t)t - (uint64_t)t0)));
     put_be64(p + n, v);
-    buf_append(b, p, n + 8);
+    p[n + 8] = 0;
+    b->n += n + 8;
 }
 void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t,
                            const struct int_histogram *h, const struct float_histogram *fh);

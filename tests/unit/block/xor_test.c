@@ -183,6 +183,35 @@ static void counters_at_a_fixed_interval_stay_small(void **state)
     assert_true(xor_bytes(&c.state) < 52);
 }
 
+static void the_short_way_writes_the_same_bytes(void **state)
+{
+    (void)state;
+    static struct chunk usual, steady;
+    struct rng r;
+    size_t taken = 0;
+    rng_seed(&r, 7);
+    for (unsigned width = 1; width <= 64; width++) {
+        usual.state = steady.state = (struct xor_state){ 0 };
+        int64_t t = 0;
+        uint64_t v = 0;
+        for (int i = 0; i < 500; i++) {
+            t += 15000 + (rng_u64(&r) % 9 == 0);
+            v ^= rng_u64(&r) % 3 ? rng_u64(&r) >> (64 - width) << (64 - width) / 2 : 0;
+            put(&usual, t, v);
+            if (i > 0 && xor_append_steady(&steady.state, steady.bytes + xor_bytes(&steady.state) - 1, t, v)) {
+                steady.state.t = t;
+                steady.state.v = v;
+                taken++;
+            } else {
+                put(&steady, t, v);
+            }
+        }
+        assert_memory_equal(&usual.state, &steady.state, sizeof usual.state);
+        assert_memory_equal(usual.bytes + 2, steady.bytes + 2, xor_bytes(&usual.state) - 2);
+    }
+    assert_true(taken > 64 * 500 / 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -192,6 +221,7 @@ int main(void)
         cmocka_unit_test(every_cut_is_noticed_or_harmless),
         cmocka_unit_test(window_that_is_none_is_corrupt),
         cmocka_unit_test(counters_at_a_fixed_interval_stay_small),
+        cmocka_unit_test(the_short_way_writes_the_same_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
