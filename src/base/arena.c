@@ -14,7 +14,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
-#define STOCK_BLOCKS 4 /* what a query over some thousand series takes; more would only pin memory */
+#define STOCK_BLOCKS 10 /* what a group of rules over ten thousand series takes; more would only pin memory */
 
 struct arena_block {
     struct arena_block *older;

@@ -91,8 +91,10 @@ static struct group *group_of(struct folding *z, const struct column *c)
     const struct promql_node *n = z->node;
     struct group *g;
     if (!n->u.aggregate.without && n->u.aggregate.grouping.n == 0) {
-        buf_reset(&z->key);
-        return (g = group_find(z, c)) ? g : group_make(z, c, (struct labels){ NULL, 0 });
+        if (z->n == 0)
+            return group_make(z, c, (struct labels){ NULL, 0 });
+        z->groups[0]->drop_name |= c->drop_name;
+        return z->groups[0];
     }
     labels_project_bytes(&z->key, c->labels, &n->u.aggregate.grouping, !n->u.aggregate.without);
     return (g = group_find(z, c)) ? g : group_make(z, c, grouping_labels(z, c->labels));
@@ -144,7 +146,7 @@ static bool all_are(const uint8_t *p, size_t n, uint8_t value)
 }
 static void fold_sum(struct group *g, const struct column *c, size_t n)
 {
-    if (all_are(c->kind, n, CELL_FLOAT)) {
+    if (n > 1 && all_are(c->kind, n, CELL_FLOAT)) {
         if (all_are(g->kind, n, 1)) {
             fold_sum_dense(g, c, n);
             return;

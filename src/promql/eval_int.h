@@ -229,6 +229,7 @@ struct range_call {
     double *params[FUNCTION_ARGS_MAX]; /* of scalar arguments */
     const struct range_series *series;
     struct str metric;
+    struct str judged; /* the last metric whose name was looked at for being a counter's */
     size_t step;
     /* prepared per series */
     uint32_t *resets;

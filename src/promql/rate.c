@@ -111,6 +111,9 @@ static void counter_name_info(struct range_call *c)
                       STR_ARG(type), STR_ARG(quoted_metric(c)));
         return;
     }
+    if (m.p == c->judged.p && m.n == c->judged.n)
+        return;
+    c->judged = m;
     if (str_ends(m, STR("_total")) || str_ends(m, STR("_sum")) || str_ends(m, STR("_count")) || str_ends(m, STR("_bucket")))
         return;
     note_info(c->ev, range_arg_at(c, 0),

@@ -45,7 +45,7 @@ static size_t first_from(const struct kept_series *s, int64_t t)
 static bool kept_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     const struct kept_series *s = container_of(base, struct kept_series, base);
-    size_t from = first_from(s, mint), to = maxt == INT64_MAX ? s->n : first_from(s, maxt + 1);
+    size_t from = mint <= s->t[0] ? 0 : first_from(s, mint), to = maxt >= s->t[s->n - 1] ? s->n : first_from(s, maxt + 1);
     (void)err;
     if (to <= from)
         return true;
@@ -95,6 +95,24 @@ static struct kept_series *add_series(struct arena *a, struct shared_read *read)
     return &read->v[read->n++];
 }
 
+static struct str keep_text(struct arena *a, struct str text, struct str before, struct str its_copy)
+{
+    return text.p == before.p && text.n == before.n ? its_copy : arena_str(a, text);
+}
+
+/* Neighbours have most of their texts in common, and a store hands out the same bytes for them: those are copied once. */
+static struct labels keep_labels(struct arena *a, struct labels ls, struct labels before, struct labels its_copy)
+{
+    if (ls.n != before.n)
+        return labels_copy(a, ls);
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    for (size_t i = 0; i < ls.n; i++) {
+        v[i].name = keep_text(a, ls.v[i].name, before.v[i].name, its_copy.v[i].name);
+        v[i].value = keep_text(a, ls.v[i].value, before.v[i].value, its_copy.v[i].value);
+    }
+    return (struct labels){ v, ls.n };
+}
+
 /* False: these are not for keeping (histograms, start times, too many), or reading failed: they are read as ever. */
 static bool keep_all(struct shared_reads *r, struct shared_querier *q, const struct matchers *ms, const struct select_hints *hints,
                      struct shared_read *read)
@@ -103,6 +121,7 @@ static bool keep_all(struct shared_reads *r, struct shared_querier *q, const str
     struct err ignored;
     struct series_set *set;
     struct series *s = NULL;
+    struct labels before = { 0 }, copy = { 0 };
     bool ok = querier_select(q->inner, ms, hints, &set, &ignored);
     while (ok && (ok = series_set_next(set, &s, &ignored)) && s) {
         columns_reset(&c);
@@ -114,8 +133,9 @@ static bool keep_all(struct shared_reads *r, struct shared_querier *q, const str
         double *v = arena_alloc_array(&r->arena, c.n, sizeof *v);
         memcpy(t, c.t, c.n * sizeof *t);
         memcpy(v, c.v, c.n * sizeof *v);
-        *add_series(&r->arena, read) = (struct kept_series){ .base = { &kept_ops, labels_copy(&r->arena, s->labels) },
-                                                             .t = t, .v = v, .n = c.n };
+        copy = keep_labels(&r->arena, s->labels, before, copy);
+        before = s->labels;
+        *add_series(&r->arena, read) = (struct kept_series){ .base = { &kept_ops, copy }, .t = t, .v = v, .n = c.n };
     }
     columns_deinit(&c);
     return ok;
