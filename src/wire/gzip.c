@@ -1,12 +1,12 @@
-/* zlib behind our buffers. One inflate loop serves gzip, zlib and raw deflate; it grows the output by steps and stops one
- * byte past the limit. */
+/* zlib behind our buffers. */
 #include "wire/gzip.h"
 
 #include "base/mem.h"
+#include "wire/unpack.h"
 
 #include <zlib.h>
 
-enum { WINDOW_GZIP = 15 + 16, WINDOW_ZLIB = 15, WINDOW_RAW = -15, STEP_BYTES = 64 * 1024, PIECE_BYTES = 8 * 1024 };
+enum { WINDOW_GZIP = 15 + 16, WINDOW_ZLIB = 15, PIECE_BYTES = 8 * 1024 };
 
 static void encode(struct str in, int level, int window_bits, struct buf *out)
 {
@@ -29,41 +29,13 @@ static void encode(struct str in, int level, int window_bits, struct buf *out)
     deflateEnd(&z);
 }
 
-/* One stream from *in, which moves past it. */
-static bool decode_one(struct str *in, int window_bits, size_t limit_bytes, size_t before, struct buf *out,
-                       struct err *err)
+static bool decode(enum packing packing, struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    z_stream z = { 0 };
-    int rc = inflateInit2(&z, window_bits);
-    ASSERT(rc == Z_OK);
-    z.next_in = (z_const Bytef *)(uintptr_t)in->p;
-    z.avail_in = (uInt)in->n;
-    bool ok = true;
-    do {
-        size_t used = out->n - before;
-        size_t room = limit_bytes - used < STEP_BYTES ? limit_bytes - used + 1 : STEP_BYTES;
-        buf_reserve(out, room);
-        z.next_out = (Bytef *)out->p + out->n;
-        z.avail_out = (uInt)room;
-        rc = inflate(&z, Z_NO_FLUSH);
-        out->n += room - z.avail_out;
-        if (out->n - before > limit_bytes)
-            ok = err_set(err, ERR_LIMIT, "decoded size is larger than the limit of %zu bytes", limit_bytes);
-        else if (rc == Z_BUF_ERROR || (rc == Z_OK && z.avail_in == 0 && z.avail_out > 0))
-            ok = err_set(err, ERR_INVALID, "unexpected EOF");
-        else if (rc != Z_OK && rc != Z_STREAM_END)
-            ok = err_set(err, ERR_INVALID, "%s", z.msg ? z.msg : "corrupt input");
-    } while (ok && rc != Z_STREAM_END);
-    *in = str_from(*in, in->n - z.avail_in);
-    inflateEnd(&z);
+    struct unpacker *u = unpacker_new();
+    unpacker_begin(u, packing, in, limit_bytes);
+    bool ok = unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
+    unpacker_free(u);
     return ok;
-}
-
-static bool finish(bool ok, struct buf *out, size_t before, const char *what, struct err *err)
-{
-    if (out->p)
-        buf_truncate(out, ok ? out->n : before);
-    return ok || err_wrap(err, "%s", what);
 }
 
 void gzip_encode(struct str in, int level, struct buf *out)
@@ -73,13 +45,7 @@ void gzip_encode(struct str in, int level, struct buf *out)
 
 bool gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    size_t before = out->n;
-    bool ok = in.n <= UINT32_MAX || err_set(err, ERR_LIMIT, "more than 4 GiB");
-    if (ok && in.n == 0)
-        ok = err_set(err, ERR_INVALID, "unexpected EOF");
-    while (ok && in.n > 0)
-        ok = decode_one(&in, WINDOW_GZIP, limit_bytes, before, out, err);
-    return finish(ok, out, before, "gzip", err);
+    return decode(PACKING_GZIP, in, limit_bytes, out, err);
 }
 
 void deflate_encode(struct str in, int level, struct buf *out)
@@ -89,13 +55,9 @@ void deflate_encode(struct str in, int level, struct buf *out)
 
 bool deflate_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    size_t before = out->n;
-    if (in.n > UINT32_MAX)
-        return err_set(err, ERR_LIMIT, "deflate: more than 4 GiB");
     /* zlib's header: method 8, and the first two bytes are a multiple of 31. */
     bool zlib = in.n >= 2 && (in.p[0] & 0x0F) == 8 && (((uint8_t)in.p[0] << 8) + (uint8_t)in.p[1]) % 31 == 0;
-    bool ok = decode_one(&in, zlib ? WINDOW_ZLIB : WINDOW_RAW, limit_bytes, before, out, err);
-    return finish(ok, out, before, "deflate", err);
+    return decode(zlib ? PACKING_ZLIB : PACKING_DEFLATE, in, limit_bytes, out, err);
 }
 
 struct deflater {

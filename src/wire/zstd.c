@@ -1,8 +1,8 @@
-/* zstd, with one compression and one decompression context per thread, freed when the thread ends. Decoding goes through
- * the streaming interface: a frame need not say its size, and may say a wrong one. */
+/* zstd, with one compression and one decompression context per thread, freed when the thread ends. */
 #include "wire/zstd.h"
 
 #include "base/mem.h"
+#include "wire/unpack.h"
 
 #include <pthread.h>
 #include <zstd.h>
@@ -11,7 +11,7 @@ enum { PIECE_BYTES = 8 * 1024 };
 
 struct contexts {
     ZSTD_CCtx *c;
-    ZSTD_DCtx *d;
+    struct unpacker *d;
 };
 
 static pthread_key_t contexts_key;
@@ -21,7 +21,7 @@ static void contexts_free(void *p)
 {
     struct contexts *all = p;
     ZSTD_freeCCtx(all->c);
-    ZSTD_freeDCtx(all->d);
+    unpacker_free(all->d);
     mem_free(all);
 }
 
@@ -38,8 +38,8 @@ static struct contexts *contexts_of_thread(void)
     if (!all) {
         all = MEM_NEW(struct contexts);
         all->c = ZSTD_createCCtx();
-        all->d = ZSTD_createDCtx();
-        ASSERT(all->c && all->d);
+        all->d = unpacker_new();
+        ASSERT(all->c);
         int rc = pthread_setspecific(contexts_key, all);
         ASSERT(rc == 0);
     }
@@ -56,43 +56,11 @@ void zstd_encode(struct str in, int level, struct buf *out)
     out->p[out->n] = 0;
 }
 
-static bool too_large(struct err *err, size_t limit_bytes)
-{
-    return err_set(err, ERR_LIMIT, "zstd: decoded size is larger than the limit of %zu bytes", limit_bytes);
-}
-
-static bool decode(ZSTD_DCtx *d, struct str in, size_t limit_bytes, struct buf *out, struct err *err)
-{
-    const size_t before = out->n, step = ZSTD_DStreamOutSize();
-    ZSTD_inBuffer from = { in.p, in.n, 0 };
-    size_t rc = 1;
-    while (from.pos < from.size || rc != 0) {
-        size_t used = out->n - before;
-        size_t room = limit_bytes - used < step ? limit_bytes - used + 1 : step; /* one more shows an excess */
-        buf_reserve(out, room);
-        ZSTD_outBuffer to = { out->p + out->n, room, 0 };
-        size_t read_before = from.pos;
-        rc = ZSTD_decompressStream(d, &to, &from);
-        if (ZSTD_isError(rc))
-            return err_set(err, ERR_INVALID, "zstd: %s", ZSTD_getErrorName(rc));
-        out->n += to.pos;
-        if (out->n - before > limit_bytes)
-            return too_large(err, limit_bytes);
-        if (to.pos == 0 && from.pos == read_before)
-            return err_set(err, ERR_INVALID, "zstd: unexpected end of input");
-    }
-    return true;
-}
-
 bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    const size_t before = out->n;
-    ZSTD_DCtx *d = contexts_of_thread()->d;
-    ZSTD_DCtx_reset(d, ZSTD_reset_session_only);
-    bool ok = decode(d, in, limit_bytes, out, err);
-    if (out->p)
-        buf_truncate(out, ok ? out->n : before);
-    return ok;
+    struct unpacker *u = contexts_of_thread()->d;
+    unpacker_begin(u, PACKING_ZSTD, in, limit_bytes);
+    return unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
 }
 
 struct zstd_packer {
