@@ -4,6 +4,7 @@
 import argparse
 import importlib
 import os
+import shutil
 import subprocess
 import sys
 
@@ -55,6 +56,7 @@ def main():
     parser.add_argument("--alertmanager", default="/usr/bin/prometheus-alertmanager")
     parser.add_argument("--prometheus", default="/usr/bin/prometheus")
     parser.add_argument("--thanos", default="thanos", help="of longterm")
+    parser.add_argument("--vmagent", default=shutil.which("vmagent"), help="of scrape; Debian has it in victoria-metrics")
     opt = parser.parse_args()
     for name in [n for n in KNOWN if n not in ("bursts", "longterm")] if opt.name == "all" else [opt.name]:  # bursts has no peer, Debian no Thanos
         importlib.import_module(name).run(opt)

@@ -2,11 +2,12 @@
 
 pages   what a page costs between the network and the disk (bench/scrape_page.c), tocsin alone
 steady  50 targets of 2,000 series every second, a tenth of the values changes
-many    10,000 targets of 10 series every 10 seconds: are they asked when they are due (tocsin alone)?
+many    10,000 targets of 10 series every 10 seconds, beside 500 that never answer: are they asked when they are due (tocsin alone)?
 CPU seconds are what to trust on a busy machine. --only runs one part."""
 import os
 import re
 import shutil
+import socket
 import subprocess
 import time
 import urllib.request
@@ -52,6 +53,9 @@ def server(binary, name, exporter, targets, interval, more=""):
     names = ", ".join(f"'127.1.{(i + 1) >> 8}.{(i + 1) & 255}:{exporter.port}'" for i in range(targets))
     with open(config, "w", encoding="ascii") as f:
         f.write(CONFIG.format(interval=interval, targets=names) + more)
+    if name == "vmagent":  # it has no store: what it scrapes goes into its queue on disk
+        return Peer(binary, name, [f"-promscrape.config={config}", f"-remoteWrite.tmpDataPath={folder}/data", "-loggerLevel=ERROR",
+                                   f"-remoteWrite.url=http://127.0.0.1:{free_port()}/", "-httpListenAddr=127.0.0.1:{port}"], ready="/health")
     return Peer(binary, name, [f"--config.file={config}", f"--storage.tsdb.path={folder}/data", "--log.level=error",
                                "--web.listen-address=127.0.0.1:{port}"])
 
@@ -82,7 +86,9 @@ def delays(peer):
 def many(opt, targets):
     exporter = Exporter(opt, targets, 10)
     exporter.wait(0)
-    peer = server(os.path.join(opt.bin, "tocsin"), "tocsin", exporter, targets, 10)
+    silent = [socket.create_server(("127.0.0.1", 0)) for _ in range(targets // 20)]
+    dead = f"- job_name: dead\n  static_configs: [{{targets: {['%s:%d' % s.getsockname() for s in silent]}}}]\n"
+    peer = server(os.path.join(opt.bin, "tocsin"), "tocsin", exporter, targets, 10, dead)
     exporter.wait(targets * 10)
     time.sleep(2)
     before, cpu = delays(peer), peer.cpu()
@@ -90,9 +96,10 @@ def many(opt, targets):
     after, cpu = delays(peer), peer.cpu() - cpu
     scrapes = after["+Inf"] - before["+Inf"]
     print(f"\n{targets:,} targets every 10 s, tocsin alone")
-    for le in ("0.001", "0.01", "0.1", "1"):
+    for le in ("0.001", "0.01", "0.05", "1"):
         print(f"  {'asked within ' + le + ' s of when it was due':44}{(after[le] - before[le]) / scrapes * 100:>11.2f} %")
     print(f"  {'CPU a scrape':44}{cpu / scrapes * 1e6:>11.1f} us\n  {'resident':44}{peer.memory()[0]:>11.1f} MiB")
+    print(f"  {'descriptors':44}{len(os.listdir(f'/proc/{peer.p.pid}/fd')):>11}")
     peer.stop()
     exporter.stop()
 
@@ -111,5 +118,9 @@ def run(opt):
              [("first scrapes, CPU seconds", theirs[0], ours[0], "s", False, ""),
               ("CPU seconds a million samples", theirs[1], ours[1], "s", False, "10x"),
               ("resident", theirs[2], ours[2], "MiB", False, "4x")])
+        if opt.vmagent:
+            theirs = steady(opt.vmagent, "vmagent", opt)
+            show("The same beside vmagent", [("CPU seconds a million samples", theirs[1], ours[1], "s", False, "1x"),
+                                             ("resident", theirs[2], ours[2], "MiB", False, "")])
     if opt.only in "many":
         many(opt, 1000 if opt.quick else 10000)
