@@ -276,6 +276,15 @@ bool tcp_write(struct tcp *c, struct str bytes)
     if (c->state == TCP_CLOSED || c->ending || bytes.n > c->queued_max - c->queued)
         return false;
     bool was_empty = c->head == NULL;
+    if (was_empty && c->state == TCP_OPEN && !c->tls && bytes.n > 0) { /* what the socket takes at once is not copied */
+        ssize_t n = send(c->fd, bytes.p, bytes.n, MSG_NOSIGNAL);
+        if (n < 0 && errno != EAGAIN && errno != EINTR) {
+            stream_error(c, "write", errno, &c->why);
+            fail_later(c);
+            return true;
+        }
+        bytes = str_from(bytes, n > 0 ? (size_t)n : 0);
+    }
     while (bytes.n > 0) { /* by records, so that a later change to TLS finds none too long */
         struct str piece = str_sub(bytes, 0, TLS_RECORD_BYTES_MAX);
         append(c, piece);

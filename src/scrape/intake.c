@@ -2,7 +2,9 @@
  *
  * I1  A line that is refused by the store for itself (out of order, twice in a page, out of bounds) is counted and left out;
  *     everything else that is wrong fails the whole page.
- * I2  Limits on samples and buckets fail the page, too, but only after it was read to its end, for the sake of the counts. */
+ * I2  Limits on samples and buckets fail the page, too, but only after it was read to its end, for the sake of the counts.
+ * I3  A job that names no limit of its own has SAMPLES_USUAL_MAX. Series stay in the store though their page fails, so a text with more
+ *     lines than that is not even begun. */
 #include "scrape/intake_int.h"
 
 #include "base/mem.h"
@@ -11,7 +13,7 @@
 
 #include <stdlib.h>
 
-#define KEEP_BYTES (1u << 20) /* of a parser's buffers, between pages */
+#define SAMPLES_USUAL_MAX 4000000 /* more than the longest body holds of lines as exporters write them */
 
 void intake_init(struct intake *in, uint64_t seed)
 {
@@ -27,14 +29,24 @@ void intake_deinit(struct intake *in)
     mem_free(in->exemplars);
 }
 
+static bool has_more_lines(struct str text, size_t most)
+{
+    size_t lines = 0;
+    for (size_t end; lines <= most && text.n > most - lines && (end = str_find_byte(text, '\n')) != STR_NPOS; lines++)
+        text = str_from(text, end + 1);
+    return lines > most;
+}
+
 void intake_begin(struct intake *in, const struct intake_page *page)
 {
     const struct intake_rules *r = page->rules;
     in->page = *page;
     in->counts = (struct intake_counts){ 0 };
     in->appended = 0;
-    in->steady_max = page->t > page->t_max ? 0 : r->config->limits.samples ? r->config->limits.samples : UINT64_MAX;
-    in->too_many = in->too_fine = false;
+    bool own_limits = r->config->limits.body_size_bytes || r->config->limits.series;
+    in->appended_max = r->config->limits.samples ? r->config->limits.samples : own_limits ? UINT64_MAX : SAMPLES_USUAL_MAX;
+    in->too_fine = false;
+    in->too_many = !r->config->limits.samples && page->syntax != EXPFMT_SYNTAX_PROTOBUF && has_more_lines(page->body, in->appended_max);
     expfmt_parser_init(&in->parser, page->syntax, page->body);
     in->parser.seed = in->seed;
     in->parser.keep_empty = true;
@@ -99,12 +111,11 @@ static bool fit_histogram(struct intake *in, struct int_histogram *h, struct flo
 static bool within_limits(struct intake *in, struct int_histogram *h, struct float_histogram *fh)
 {
     const struct expfmt_parser *p = &in->parser;
-    uint64_t most = in->page.rules->config->limits.samples;
     if ((p->h || p->fh) && !fit_histogram(in, h, fh)) {
         in->too_fine = true;
         return false;
     }
-    if (most && ++in->appended > most) {
+    if (++in->appended > in->appended_max) {
         in->too_many = true;
         return false;
     }
@@ -276,7 +287,7 @@ static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark m
 static bool is_steady(const struct intake *in, const struct known *k)
 {
     return k->kind == KNOWN_SERIES && k->seen != in->page.cache->round && !in->parser.has_t && !in->parser.has_exemplar &&
-           in->appended < in->steady_max;
+           in->appended < in->appended_max && in->page.t <= in->page.t_max;
 }
 
 /* What take_sample() comes to for such a line. */
@@ -355,6 +366,8 @@ enum intake_state intake_go_on(struct intake *in, size_t lines, struct err *err)
 {
     struct expfmt_parser *p = &in->parser;
     enum expfmt_entry entry;
+    if (in->too_many && !in->page.rules->config->limits.samples) /* I3 */
+        return finish(in, err);
     for (; lines; lines--) {
         struct known *k = cache_expected(&in->walk);
         struct expfmt_mark mark = { 0 };

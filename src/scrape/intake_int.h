@@ -49,8 +49,7 @@ struct intake {
     struct cache_walk walk;
     struct arena memory; /* of one series */
     uint64_t seed;
-    uint64_t appended;   /* against the sample limit */
-    uint64_t steady_max; /* while fewer are appended, no limit is near */
+    uint64_t appended, appended_max; /* samples */
     bool too_many, too_fine;
     struct exemplar *exemplars;
     size_t exemplars_capacity;

@@ -5,8 +5,8 @@
  *
  * L1  A target that is stopped while it is scraped is stopped when that scrape is over.
  * L2  Rules change between scrapes only: a change that comes in the middle of one waits for its end.
- * L3  Pages are read in slices of LINES, between which the loop's other events get their turn: a page of a million lines
- *     delays nobody's start. Several may be in progress; each has an intake.
+ * L3  Pages are unpacked and read in slices, between which the loop's other events get their turn: a bomb or a million lines
+ *     delay nobody's start. Several may be in progress; each has an intake.
  * L4  Most targets are plain: an address, no credentials, no proxy. They are asked on a line of their own (io/http_line.h); what
  *     it cannot do, the HTTP client does. A target that the line did not reach is the client's until that has reached it.
  * L5  A body has memory only once its first bytes are there; buffers are handed from one target to the next. */
@@ -27,15 +27,16 @@
 #include "scrape/intake_int.h"
 #include "scrape/schedule_int.h"
 #include "scrape/series_int.h"
-#include "wire/gzip.h"
+#include "wire/unpack.h"
 
 #include <math.h>
 #include <unistd.h>
 
 #define THREADS_MAX    4
-#define LINES          20000                 /* a slice; some milliseconds when all are new */
+#define LINES          4000                  /* a slice; some milliseconds when all are new */
+#define UNPACK_BYTES   ((size_t)1 << 20)     /* likewise */
 #define BODY_BYTES_MAX ((size_t)256 << 20)   /* of a job without body_size_limit */
-#define ALL_BODIES_MAX ((size_t)1 << 30)     /* a thread's */
+#define ALL_BODIES_MAX ((size_t)1 << 30)     /* a thread's, packed and unpacked */
 #define KEEP_BODY_BYTES ((size_t)1 << 20)    /* of a spare buffer */
 #define SPARES_MAX     16
 #define AHEAD_MS       (10 * 60 * 1000)      /* samples that are more than this in the future are refused */
@@ -57,7 +58,9 @@ static const struct str report_names[REPORTS] = {
 /* Buffers and an intake: what one page in progress needs. */
 struct reading {
     struct reading *next; /* spare */
-    struct buf body, plain;
+    struct buf body, plain, content_type;
+    struct unpacker *unpacker;
+    enum packing packing;
     struct intake intake;
 };
 
@@ -105,7 +108,7 @@ struct shard {
     size_t spare_count;
     size_t bodies_bytes;
     struct arena memory;  /* of a moment */
-    struct buf request;
+    struct buf scratch;   /* likewise */
     struct loop_call end;
 };
 struct scraper {
@@ -126,6 +129,7 @@ static struct reading *reading_take(struct shard *sh)
         return r;
     }
     r = MEM_NEW(struct reading);
+    r->unpacker = unpacker_new();
     intake_init(&r->intake, sh->scraper->o.seed);
     return r;
 }
@@ -135,19 +139,19 @@ static void reading_free(struct reading *r)
     intake_deinit(&r->intake);
     buf_deinit(&r->body);
     buf_deinit(&r->plain);
+    buf_deinit(&r->content_type);
+    unpacker_free(r->unpacker);
     mem_free(r);
 }
 
 static void reading_give(struct shard *sh, struct reading *r)
 {
-    sh->bodies_bytes -= r->body.n;
+    sh->bodies_bytes -= r->body.n + r->plain.n;
     buf_reset(&r->body);
     buf_reset(&r->plain);
     if (r->body.capacity > KEEP_BODY_BYTES)
         buf_deinit(&r->body);
-    if (r->plain.capacity > 4 * KEEP_BODY_BYTES)
-        buf_deinit(&r->plain);
-    if (sh->spare_count == SPARES_MAX) {
+    if (sh->spare_count == SPARES_MAX || r->plain.capacity > 4 * KEEP_BODY_BYTES) { /* zstd's window may be as large */
         reading_free(r);
         return;
     }
@@ -253,6 +257,7 @@ static void begin_ending(struct scrape *s)
 static void wait_for_turn(struct scrape *s)
 {
     s->stage = WAITING;
+    s->timer.fire = ask;
     if (s->stopping) {
         begin_ending(s);
         return;
@@ -342,12 +347,10 @@ static void go_on_reading(void *arg)
         loop_timer_in(s->shard->loop, &s->timer, 0);
         return;
     case INTAKE_DONE:
-        s->timer.fire = ask;
         conclude(s, &in->counts);
         return;
     case INTAKE_FAILED: {
         struct intake_counts counts = in->counts;
-        s->timer.fire = ask;
         append_rollback(s->appender);
         s->appender = open_batch(s);
         fail(s, &counts);
@@ -381,11 +384,9 @@ static bool gzip_error(struct scrape *s, struct str body, const struct err *err)
     return err_set(&s->err, ERR_INVALID, "%s", is_gzip ? err->text : "gzip: invalid header");
 }
 
-/* The text to parse; false with s->err. */
-static bool take_body(struct scrape *s, const struct outcome *o, struct str *body)
+/* A whole body has come; false with s->err. */
+static bool is_whole(struct scrape *s, const struct outcome *o)
 {
-    struct err err = { 0 };
-    size_t most = size_from_i64(s->job->config->limits.body_size_bytes);
     if (o->status == 0) {
         s->err = *o->err;
         return false;
@@ -394,39 +395,32 @@ static bool take_body(struct scrape *s, const struct outcome *o, struct str *bod
         return err_set(&s->err, ERR_IO, "server returned HTTP status %d %.*s", o->status, STR_ARG(http_status_text(o->status)));
     if (s->too_long)
         return too_long(s);
-    if (o->err->code)
-        return err_set(&s->err, o->err->code, "%.*s", STR_ARG(o->cause));
-    *body = s->reading ? buf_view(&s->reading->body) : STR_EMPTY;
-    if (str_eq(o->encoding, STR("gzip"))) {
-        if (!s->reading)
-            return gzip_error(s, *body, &err);
-        if (!gzip_decode(*body, s->body_max, &s->reading->plain, &err)) {
-            if (err.code == ERR_LIMIT)
-                return too_long(s);
-            return gzip_error(s, *body, &err);
-        }
-        *body = buf_view(&s->reading->plain);
-    }
-    if (most && body->n >= most)
-        return too_long(s);
-    s->body_bytes = (int64_t)body->n;
-    return true;
+    return !o->err->code || err_set(&s->err, o->err->code, "%.*s", STR_ARG(o->cause));
 }
 
-static void asked(struct scrape *s, const struct outcome *o)
+/* There is no text to read; s->err says why. */
+static void fail_to_get(struct scrape *s)
+{
+    const struct scraper_options *o = &s->shard->scraper->o;
+    if (o->failed)
+        o->failed(o->arg, s->job->config, s->target, err_text(&s->err));
+    fail(s, &(struct intake_counts){ 0 });
+}
+
+static void begin_reading(struct scrape *s, struct str body, struct str content_type)
 {
     struct shard *sh = s->shard;
     struct intake_counts none = { 0 };
-    struct str body;
     enum expfmt_syntax syntax = EXPFMT_SYNTAX_TEXT;
-    s->stage = READING;
-    s->appender = open_batch(s);
+    size_t most = size_from_i64(s->job->config->limits.body_size_bytes);
+    if (most && body.n >= most) {
+        too_long(s);
+        fail_to_get(s);
+        return;
+    }
+    s->body_bytes = (int64_t)body.n;
     arena_reset(&sh->memory);
-    bool ok = take_body(s, o, &body);
-    if (!ok && sh->scraper->o.failed)
-        sh->scraper->o.failed(sh->scraper->o.arg, s->job->config, s->target, err_text(&s->err));
-    ok = ok && (body.n == 0 || content_syntax(s->job->config, o->type, &sh->memory, &syntax, &s->err));
-    if (!ok || !s->appender) {
+    if ((body.n && !content_syntax(s->job->config, content_type, &sh->memory, &syntax, &s->err)) || !s->appender) {
         fail(s, &none);
         return;
     }
@@ -440,6 +434,52 @@ static void asked(struct scrape *s, const struct outcome *o)
     page.body = body;
     intake_begin(&s->reading->intake, &page);
     go_on_reading(s);
+}
+
+static void go_on_unpacking(void *arg)
+{
+    struct scrape *s = arg;
+    struct shard *sh = s->shard;
+    struct reading *r = s->reading;
+    struct err err = { 0 };
+    sh->bodies_bytes -= r->plain.n;
+    enum unpack_state state = unpacker_go_on(r->unpacker, UNPACK_BYTES, &r->plain, &err);
+    sh->bodies_bytes += r->plain.n;
+    if (state == UNPACK_DONE) {
+        begin_reading(s, buf_view(&r->plain), buf_view(&r->content_type));
+    } else if (state == UNPACK_MORE && sh->bodies_bytes <= ALL_BODIES_MAX) {
+        s->timer.fire = go_on_unpacking;
+        loop_timer_in(sh->loop, &s->timer, 0);
+    } else {
+        if (err.code != ERR_INVALID)
+            too_long(s);
+        else if (r->packing == PACKING_GZIP)
+            gzip_error(s, buf_view(&r->body), &err);
+        else
+            s->err = err;
+        fail_to_get(s);
+    }
+}
+
+static void asked(struct scrape *s, const struct outcome *o)
+{
+    bool gzip = str_eq(o->encoding, STR("gzip"));
+    s->stage = READING;
+    s->appender = open_batch(s);
+    if (!is_whole(s, o)) {
+        fail_to_get(s);
+        return;
+    }
+    struct reading *r = s->reading = s->reading ? s->reading : reading_take(s->shard);
+    if (!gzip && !str_eq(o->encoding, STR("zstd"))) {
+        begin_reading(s, buf_view(&r->body), o->type);
+        return;
+    }
+    buf_reset(&r->content_type);
+    buf_str(&r->content_type, o->type);
+    r->packing = gzip ? PACKING_GZIP : PACKING_ZSTD;
+    unpacker_begin(r->unpacker, r->packing, buf_view(&r->body), s->body_max);
+    go_on_unpacking(s);
 }
 
 static struct str header(const struct http_result *r, struct str name)
@@ -466,7 +506,8 @@ static bool take_piece(void *arg, struct str bytes)
     struct shard *sh = s->shard;
     if (!s->reading)
         s->reading = reading_take(sh);
-    if (s->reading->body.n + bytes.n > s->body_max || sh->bodies_bytes + bytes.n > ALL_BODIES_MAX) {
+    if (s->reading->body.n + bytes.n > s->body_max ||
+        (sh->bodies_bytes + bytes.n > ALL_BODIES_MAX && s->reading->body.n > KEEP_BODY_BYTES)) { /* the large ones give way */
         s->too_long = true;
         return false;
     }
@@ -479,14 +520,14 @@ static bool take_piece(void *arg, struct str bytes)
 
 static void observe_interval(struct scrape *s, struct wire_time now)
 {
-    struct buf text = { 0 };
+    struct buf *text = &s->shard->scratch;
     if (s->t == 0)
         return;
-    duration_write(&text, s->schedule.interval_ms);
-    struct str interval = buf_view(&text);
+    buf_reset(text);
+    duration_write(text, s->schedule.interval_ms);
+    struct str interval = buf_view(text);
     histogram_observe(metric_vec_histogram(s->shard->scraper->o.stats->interval_length, &interval),
                       (double)wire_time_sub_ns(now, s->began) / 1e9);
-    buf_deinit(&text);
 }
 
 static bool forced_error(struct scrape *s)
@@ -522,7 +563,7 @@ static void ask_by_client(struct scrape *s, struct str redirected_to, int status
 static void ask_by_line(struct scrape *s)
 {
     struct shard *sh = s->shard;
-    struct buf *b = &sh->request;
+    struct buf *b = &sh->scratch;
     struct str url = s->target->url, rest = str_from(url, sizeof "http://" - 1);
     size_t slash = str_find_byte(rest, '/');
     buf_reset(b);
@@ -824,7 +865,7 @@ static void run(void *arg)
         reading_free(r);
     }
     map64_deinit(&sh->running);
-    buf_deinit(&sh->request);
+    buf_deinit(&sh->scratch);
 }
 
 static void end_loop(void *arg)

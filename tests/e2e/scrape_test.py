@@ -82,6 +82,14 @@ def bomb(connection):
     answer(connection, BOMB, b"Content-Encoding: gzip\r\n")
 
 
+ZSTD_HEAD = b"\x28\xb5\x2f\xfd\x00\x58"
+
+
+def zstd_bomb(connection):
+    """10 GB, in blocks of one byte that is repeated."""
+    answer(connection, ZSTD_HEAD + b"\x02\x00\x10#" * 80000 + b"\x03\x00\x10#", b"Content-Encoding: zstd\r\n")
+
+
 def endless_head(connection):
     connection.sendall(b"HTTP/1.1 200 OK\r\n")
     while True:
@@ -105,7 +113,7 @@ def many(connection):
     answer(connection, b"".join(b"many{n=\"%d\"} 1\n" % (stamp + i) for i in range(20000)))
 
 
-HOSTILE = {"huge": huge, "bomb": bomb, "endless_head": endless_head, "drip": drip, "circle": circle}
+HOSTILE = {"huge": huge, "bomb": bomb, "zstd_bomb": zstd_bomb, "endless_head": endless_head, "drip": drip, "circle": circle}
 
 
 def job(name, targets, more=""):
@@ -126,7 +134,7 @@ def hostile_targets_harm_nobody():
     exporter = Exporter({"good": good, "many": many, **HOSTILE})
     jobs = job("good", [f"127.0.0.1:{exporter.port}"], "metrics_path: /good\n  ")
     for name in HOSTILE:
-        limit = "body_size_limit: 1MB\n  " if name == "bomb" else ""
+        limit = "body_size_limit: 1MB\n  " if name.endswith("bomb") else ""
         jobs += job(name, [f"127.0.0.1:{exporter.port}"], f"metrics_path: /{name}\n  {limit}")
     jobs += job("many", [f"127.0.0.1:{exporter.port}"], "metrics_path: /many\n  sample_limit: 1000\n  ")
     server = Server(CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch()])
@@ -140,9 +148,23 @@ def hostile_targets_harm_nobody():
     assert up.pop(f"good127.0.0.1:{exporter.port}") == 1, up
     assert not any(up.values()) and len(up) == len(HOSTILE) + 1, up
     errors = {t["scrapePool"]: t["lastError"] for t in get_json(server.port, "/api/v1/targets")["data"]["activeTargets"]}
-    assert errors["bomb"] == "body size limit exceeded" and errors["many"] == "sample limit exceeded", errors
+    assert errors["bomb"] == errors["zstd_bomb"] == "body size limit exceeded" and errors["many"] == "sample limit exceeded", errors
     assert errors["circle"].endswith(("stopped after 10 redirects", "deadline exceeded")) and "deadline" in errors["drip"], errors
     assert resident(server) < 1500, resident(server)  # the sanitizer keeps what was freed for a while
+    exporter.socket.close()
+
+
+def long_pages_are_unpacked_and_endless_ones_not_begun():
+    def gzipped(text):
+        body = zlib.compress(text, 1, 31)
+        return lambda c: answer(c, body, b"Content-Encoding: gzip\r\n")
+    pages = {"gzip": gzipped(b"#" * (3 << 20) + b"\na 1\n"), "lines": gzipped(b"a 3\n" + b"\n" * 4_000_000),
+             "zstd": lambda c: answer(c, ZSTD_HEAD + b"\x02\x00\x10#" * 24 + b"\x29\x00\x00\na 2\n", b"Content-Encoding: zstd\r\n")}
+    exporter = Exporter(pages)
+    server = Server(CONFIG % "".join(job(name, [f"127.0.0.1:{exporter.port}"], f"metrics_path: /{name}\n  ") for name in pages),
+                    extra=["--storage.tsdb.path=" + scratch()])
+    wait_for("the limit", lambda: samples(server.port)["prometheus_target_scrapes_exceeded_sample_limit_total"], 60)
+    wait_for("the others", lambda: value(server, "sum by (job) (a)") == {"gzip": 1, "zstd": 2}, 60)
     exporter.socket.close()
 
 
@@ -190,4 +212,4 @@ def failures_are_written_to_their_file():
 
 if __name__ == "__main__":
     main([hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
-          failures_are_written_to_their_file])
+          long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file])
