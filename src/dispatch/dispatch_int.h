@@ -25,6 +25,8 @@ struct group {
     bool due;                 /* the timer has fired: in the queue of due groups, or waiting for `flush` to end */
     bool queued;
     bool flushed;             /* at least once */
+    bool has_beat;            /* until the first flush after a restart */
+    mono_ms beat;             /* when that was due before the restart */
     mono_ms tick;             /* when it was to fire */
     struct group *next_due;
     struct str *muted_by;     /* one block; NULL: not muted */

@@ -10,7 +10,9 @@
  *     reference of the slot.
  * G3  A group has at most one flush under way. A timer that fires meanwhile makes it due, and the flush's end starts the
  *     next one at once, with the instant at which the timer fired.
- * G4  A group without members ends when a flush of it has ended well; until then it stays (it has none only in between). */
+ * G4  A group without members ends when a flush of it has ended well; until then it stays (it has none only in between).
+ * G5  Replicas flush a group at the same instants, and their turns are counted from there. One that catches up on a flush after its
+ *     restart goes back to that beat: off it, it tells an end while an Alertmanager still waits with the older view, and then says "firing". */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
@@ -101,6 +103,8 @@ static bool take_restored(struct dispatch *d, struct group *g, const struct aler
     if (t->reload && t->flushed)
         *tick = mono_min(*tick, first_tick(d, g->route, first));
     g->flushed = t->flushed;
+    g->has_beat = !t->reload && ahead_ms <= longest_ms;
+    g->beat = mono_add(d->now, ahead_ms);
     mem_free(t);
     return true;
 }
@@ -317,7 +321,9 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
     const struct route *r = g->route;
     g->due = false;
     g->flushed = true;
-    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms));
+    int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms : 0; /* G5 */
+    g->has_beat = false;
+    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms - (late_ms > 0 ? late_ms : 0)));
     if (g->members.count == 0)
         return;
     struct notify_alert *alerts = mem_alloc_array(g->members.count, sizeof *alerts);

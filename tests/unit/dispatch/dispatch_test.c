@@ -424,6 +424,23 @@ static void timer_that_fell_due_while_down_fires_when_settled(void **state)
     alert_world_deinit(&w);
 }
 
+static void replica_that_caught_up_goes_back_to_the_beat_of_the_others(void **state)
+{
+    (void)state;
+    static const struct claim_member pair[] = { { STR_INIT("a"), true, false }, { STR_INIT("b"), false, false } };
+    struct alert_world w;
+    begin(&w);
+    alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
+    alert_world_run(&w, 12000);
+    restart_process(&w, 65000); /* the others flush at 40 s, 70 s, 100 s; back at 77 s */
+    alert_world_peers(&w, &(struct claim_members){ pair, 2, 0 }, true);
+    alert_world_run(&w, 5000);
+    alert_world_post(&w, "alertname=A,n=b", HOUR_MS);
+    alert_world_run(&w, 30000);
+    expect_sent(&w, 1, 100000, "a b", NOTIFY_REASON_NEW_ALERTS);
+    alert_world_deinit(&w);
+}
+
 static void timer_that_is_ahead_keeps_its_instant(void **state)
 {
     (void)state;
@@ -633,6 +650,7 @@ int main(void)
         cmocka_unit_test(reload_during_a_send_does_not_send_again),
         cmocka_unit_test(after_ten_minutes_down_nothing_is_said_but_what_changed),
         cmocka_unit_test(timer_that_fell_due_while_down_fires_when_settled),
+        cmocka_unit_test(replica_that_caught_up_goes_back_to_the_beat_of_the_others),
         cmocka_unit_test(timer_that_is_ahead_keeps_its_instant),
         cmocka_unit_test(stop_keeps_timers_and_what_was_being_said_is_due_at_once),
         cmocka_unit_test(held_alerts_are_held_again_after_a_second_restart),
