@@ -225,11 +225,18 @@ static long max_version(int v)
     return versions[v];
 }
 
+/* A port alone, ":9100", is one of this machine. */
+static struct str host_to_dial(const struct http_call_state *s)
+{
+    struct str host = http_url_hostname(&s->url);
+    return host.n ? host : STR("localhost");
+}
+
 /* libcurl takes the name for SNI and verification from the URL: so the URL gets the configured name, CONNECT_TO the real
  * host, and the Host header the original text. */
 static bool rename_host(struct http_call_state *s, struct str name, struct http_url *u, struct err *err)
 {
-    struct str port = http_url_port(&s->url), host = http_url_hostname(&s->url);
+    struct str port = http_url_port(&s->url), host = host_to_dial(s);
     if (port.n == 0)
         port = STR("443");
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
@@ -243,7 +250,8 @@ static bool rename_host(struct http_call_state *s, struct str name, struct http_
 static struct str certificate_name(const struct http_call_state *s)
 {
     const struct http_client_config *c = s->call->config;
-    return c && c->tls_config.server_name.n ? c->tls_config.server_name : http_url_hostname(&s->url);
+    struct str name = c && c->tls_config.server_name.n ? c->tls_config.server_name : host_to_dial(s);
+    return name.n > 1 && str_ends(name, STR(".")) ? str_sub(name, 0, name.n - 1) : name; /* no certificate has the root's dot */
 }
 
 /* Connected, and nothing of the request sent yet: is it the right server? */
@@ -604,6 +612,8 @@ bool call_setup(struct http_call_state *s, struct err *err)
     if (s->again || s->call->new_connection)
         curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
     set_method(s);
+    if (http_url_hostname(&u).n == 0)
+        u.host = arena_printf(&s->arena, "%.*s%.*s", STR_ARG(host_to_dial(s)), STR_ARG(u.host));
     const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
     if (!add_headers(s, c, err) || !set_proxy(s, c ? &c->proxy : NULL, tls, err))
         return false;

@@ -246,8 +246,8 @@ enum token_answer token_get(struct http_call_state *s, struct err *err)
         err_wrap(err, "unable to read oauth2 client secret");
         return TOKEN_FAIL;
     }
-    if (secret.n == 0) {
-        err_set(err, ERR_INVALID, jwt ? "oauth2 client certificate key is required" : "oauth2 client secret is required");
+    if (jwt && secret.n == 0) { /* a client without a secret is a public one, or known by its certificate */
+        err_set(err, ERR_INVALID, "oauth2 client certificate key is required");
         return TOKEN_FAIL;
     }
     struct str key = oauth_cache_key(&s->arena, o, secret);

@@ -141,6 +141,7 @@ def tls():
             Row("client inline", mutual(), {"tls_config": {"cert": text_of(crt), "key": text_of(key)}}, base=ca),
             Row("client mixed", mutual(), {"tls_config": {"cert_file": crt, "key": text_of(key)}}, base=ca),
             Row("server name", inside, {"tls_config": {"server_name": "hooks.inside.example"}}, base=ca),
+            Row("absolute name", Gate(tls=server_tls(w.inside)), {"tls_config": {"server_name": "hooks.inside.example."}}, base=ca),
             Row("max version", only12, {"tls_config": {"max_version": "TLS12"}}, base=ca),
             Row("min version 1.2", plain(max_version=ssl.TLSVersion.TLSv1_2), {"tls_config": {"min_version": "TLS12"}},
                 base=ca, passes_without=True),

@@ -618,7 +618,7 @@ static void a_token_endpoint_that_wants_parameters_gets_them_and_refusals_are_to
     o.client_secret = STR_EMPTY;
     struct asked d = { .call = { .method = STR("GET"), .url = STR("http://h/"), .config = &c } };
     ask(&f, &d);
-    assert_string_equal(d.err.text, "Get \"http://h/\": oauth2 client secret is required");
+    assert_string_equal(f.peer.last.body, "client_id=id&grant_type=client_credentials");
     stop(&f);
 }
 
