@@ -189,6 +189,8 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
     e->samples = found->n;
     if (found->n == 0 && r->written.last.n == 0)
         return true;
+    if (limit && found->n > limit) /* before the batch: the store keeps the series of one that is dropped */
+        return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu series", limit, found->n);
     if (!writer_begin(&w, e, err))
         return false;
     for (size_t i = 0; i < found->n; i++) {
@@ -197,10 +199,6 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
             continue;
         writer_drop(&w);
         return err_set(err, ERR_INVALID, "vector contains metrics with the same labelset after applying rule labels");
-    }
-    if (limit && found->n > limit) {
-        writer_drop(&w);
-        return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu series", limit, found->n);
     }
     return writer_end(&w, err);
 }

@@ -283,7 +283,7 @@ static void read_groups(struct check *c, struct str text)
     struct rule_file *f = c->f;
     const struct bind_type *type = c->options->is_group ? &group_bind : c->options->of_ruler ? &ruler_file_bind : &rule_file_bind;
     struct err err = { 0 }, again = { 0 };
-    if (!yaml_parse(&f->doc, text, &err)) {
+    if (!yaml_parse_v3(&f->doc, text, &err)) {
         refuse(c, "%s", err.text);
         refuse(c, "%s", err.text);
         return;

@@ -34,8 +34,21 @@ static void print_histogram(const struct tval *self, struct buf *out)
 {
     float_histogram_write(out, self->v.ref.p);
 }
+static void get_count(const void *self, struct tval *out)
+{
+    *out = tval_float(((const struct float_histogram *)self)->count);
+}
+static void get_sum(const void *self, struct tval *out)
+{
+    *out = tval_float(((const struct float_histogram *)self)->sum);
+}
+static const struct tval_field histogram_fields[] = {
+    { STR_INIT("Count"), STR_INIT("Count"), get_count, 0 },
+    { STR_INIT("Sum"), STR_INIT("Sum"), get_sum, 0 },
+};
 static const struct tval_class histogram_class = { .name = STR_INIT("*histogram.FloatHistogram"), .kind = TVAL_STRUCT,
-                                                   .pointer = true, .string = print_histogram };
+                                                   .pointer = true, .string = print_histogram,
+                                                   .fields = histogram_fields, .fields_count = ARRAY_LEN(histogram_fields) };
 
 static void get_value(const void *self, struct tval *out)
 {
@@ -56,6 +69,15 @@ static const struct tval_class data_class = {
 
 /* ---- queries of templates ---- */
 
+static struct tval copy_value(struct arena *a, const struct rule_element *x)
+{
+    if (!x->h)
+        return tval_float(x->v);
+    struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
+    float_histogram_copy(a, x->h, h);
+    return tval_ref(&histogram_class, h, 0);
+}
+
 static bool query(void *arg, struct tval_call *c, struct str text, struct tval *out, struct err *err)
 {
     struct rule_eval *e = arg;
@@ -66,7 +88,7 @@ static bool query(void *arg, struct tval_call *c, struct str text, struct tval *
     if (ok) {
         struct template_sample *v = arena_alloc_array(c->arena, found.n + 1, sizeof *v);
         for (size_t i = 0; i < found.n; i++)
-            v[i] = (struct template_sample){ labels_copy(c->arena, found.v[i].labels), found.v[i].v };
+            v[i] = (struct template_sample){ labels_copy(c->arena, found.v[i].labels), copy_value(c->arena, &found.v[i]) };
         *out = tval_ref(&template_vector_class, v, found.n);
     }
     promql_result_free(result);

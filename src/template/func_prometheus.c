@@ -19,7 +19,7 @@ static void sample_labels(const void *self, struct tval *out)
 
 static void sample_value(const void *self, struct tval *out)
 {
-    *out = tval_float(((const struct template_sample *)self)->value);
+    *out = ((const struct template_sample *)self)->value;
 }
 
 static void vector_at(const struct tval *self, size_t i, struct str *key, struct tval *value)
@@ -69,7 +69,7 @@ static const struct template_sample *sample_of(const struct tval *v)
 FUNC(value)
 {
     (void)c, (void)args_count, (void)err;
-    *out = tval_float(sample_of(&args[0])->value);
+    *out = sample_of(&args[0])->value;
     return true;
 }
 

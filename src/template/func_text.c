@@ -1,5 +1,5 @@
 /* Functions on text. Case follows Unicode: one rune becomes one rune for toUpper and toLower, as in Go's strings package;
- * Alertmanager's title follows the words of Go's x/text/cases, Prometheus's is Go's old strings.Title. */
+ * title follows the words of Go's x/text/cases; Alertmanager's puts the rest of a word in lower case, Prometheus's leaves it. */
 #include "template/func_int.h"
 
 #include "base/utf8.h"
@@ -58,7 +58,7 @@ FUNC(to_lower)
     return call_result(c, &b, out, err);
 }
 
-/* ---- title of Alertmanager ---- */
+/* ---- title ---- */
 
 /* How golang.org/x/text/cases sorts characters into words: by their word-break property alone, without the rules of UAX 29
  * on what stands beside them. So "1.0R" is one word here, and two for u8_totitle(). */
@@ -101,14 +101,13 @@ static void append_cased(struct buf *b, struct str s, size_t size, bool title, c
 }
 
 /* Upstream: titleCaser.Transform in golang.org/x/text/cases/map.go. */
-FUNC(title_words)
+static bool title_case(struct tval_call *c, struct str text, bool lower, struct tval *out, struct err *err)
 {
     struct buf valid, b;
     bool in_word = false, was_middle = false;
     casing_prefix_context_t before = unicase_empty_prefix_context;
-    (void)args_count;
     call_buf(c, &valid);
-    utf8_append_valid(&valid, args[0].v.s);
+    utf8_append_valid(&valid, text);
     call_buf(c, &b);
     for (struct str s = buf_view(&valid); s.n > 0;) {
         size_t size;
@@ -117,7 +116,10 @@ FUNC(title_words)
         if (was_middle && part == WORD_MIDDLE)
             in_word = false;
         if (uc_is_property_cased(r)) {
-            append_cased(&b, s, size, !in_word, before);
+            if (in_word && !lower)
+                buf_append(&b, s.p, size);
+            else
+                append_cased(&b, s, size, !in_word, before);
             in_word = true;
         } else {
             buf_append(&b, s.p, size);
@@ -132,33 +134,16 @@ FUNC(title_words)
     return call_result(c, &b, out, err);
 }
 
-/* ---- title of Prometheus ---- */
-
-/* What ends a word for strings.Title. */
-static bool is_separator(rune r)
+FUNC(title_words)
 {
-    if (r < 0x80)
-        return !(ascii_is_alnum((char)r) || r == '_');
-    if (uc_is_general_category_withtable(r, UC_CATEGORY_MASK_L | UC_CATEGORY_MASK_Nd))
-        return false;
-    return rune_is_white_space(r);
+    (void)args_count;
+    return title_case(c, args[0].v.s, true, out, err);
 }
 
 FUNC(title_letters)
 {
-    struct buf b;
     (void)args_count;
-    call_buf(c, &b);
-    struct str s = args[0].v.s;
-    rune previous = ' ';
-    while (s.n > 0) {
-        size_t size;
-        rune r = utf8_decode(s, &size);
-        utf8_append(&b, is_separator(previous) ? uc_totitle(r) : r);
-        previous = r;
-        s = str_from(s, size);
-    }
-    return call_result(c, &b, out, err);
+    return title_case(c, args[0].v.s, false, out, err);
 }
 
 FUNC(trim_space)

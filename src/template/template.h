@@ -85,7 +85,7 @@ MUST_CHECK bool template_render_html(struct template_renderer *r, const struct t
 /* A sample of Prometheus's query function. */
 struct template_sample {
     struct labels labels;
-    double value;
+    struct tval value; /* a float, or a histogram */
 };
 extern const struct tval_class template_sample_class; /* *template.sample; ref.p is a struct template_sample */
 extern const struct tval_class template_vector_class; /* template.queryResult; ref.p is a struct template_sample[] */

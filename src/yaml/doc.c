@@ -50,6 +50,7 @@ struct composer {
     double steps, alias_steps;
     uint32_t next_group;
     unsigned depth;
+    bool merges_yield; /* to the keys that a mapping has itself */
 };
 
 static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out);
@@ -379,6 +380,23 @@ static bool merge(struct composer *c, struct composed *n, const struct yaml_node
     return ok;
 }
 
+/* Of the items from `base` on, a merged one stays if neither the mapping itself nor a later item has its key. */
+static void drop_overridden(struct composer *c, size_t base)
+{
+    struct map winners = { 0 };
+    size_t kept = base;
+    for (size_t i = base; i < c->items_count; i++) {
+        const struct item *before = map_get(&winners, c->items[i].key->node.text);
+        if (!before || before->group != 0)
+            map_put(&winners, c->items[i].key->node.text, &c->items[i]);
+    }
+    for (size_t i = base; i < c->items_count; i++)
+        if (c->items[i].group == 0 || map_get(&winners, c->items[i].key->node.text) == &c->items[i])
+            c->items[kept++] = c->items[i];
+    c->items_count = kept;
+    map_deinit(&winners);
+}
+
 /* One key and its value onto the stack; *end at the end of the mapping. */
 static bool compose_pair(struct composer *c, struct composed *n, bool *end)
 {
@@ -421,6 +439,8 @@ static bool compose_mapping(struct composer *c, const yaml_event_t *start, struc
     for (bool end = false; !end;)
         if (!compose_pair(c, n, &end))
             return false;
+    if (c->merges_yield && c->next_group > 1)
+        drop_overridden(c, base);
     c->next_group = outer_group;
     n->open = false;
     n->node.n = c->items_count - base;
@@ -508,14 +528,14 @@ static bool goes_on(yaml_parser_t *p)
     return !ended;
 }
 
-bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err)
+static bool parse(struct yaml_doc *doc, struct str text, bool merges_yield, struct err *err)
 {
     doc->root = NULL;
     doc->goes_on = false;
     arena_init(&doc->arena, ARENA_BYTES_BASE + ARENA_BYTES_PER_BYTE * (text.n < YAML_BYTES_MAX ? text.n : 0));
     if (text.n > YAML_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "yaml: document is larger than %d bytes", YAML_BYTES_MAX);
-    struct composer c = { .arena = &doc->arena, .err = err, .next_group = 1 };
+    struct composer c = { .arena = &doc->arena, .err = err, .next_group = 1, .merges_yield = merges_yield };
     if (!yaml_parser_initialize(&c.parser))
         return err_set(err, ERR_LIMIT, "yaml: out of memory");
     yaml_parser_set_input_string(&c.parser, (const unsigned char *)(text.p ? text.p : ""), text.n);
@@ -532,6 +552,16 @@ bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err)
     if (ok)
         doc->root = root;
     return ok;
+}
+
+bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err)
+{
+    return parse(doc, text, false, err);
+}
+
+bool yaml_parse_v3(struct yaml_doc *doc, struct str text, struct err *err)
+{
+    return parse(doc, text, true, err);
 }
 
 void yaml_doc_deinit(struct yaml_doc *doc)

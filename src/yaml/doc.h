@@ -51,6 +51,8 @@ struct yaml_doc {
 };
 /* Errors: ERR_INVALID "yaml: line N: ..." in go-yaml's words where known, ERR_LIMIT. */
 MUST_CHECK bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err);
+/* The same with merges as go-yaml v3 has them, which reads rule files: a << brings only the keys that are missing. */
+MUST_CHECK bool yaml_parse_v3(struct yaml_doc *doc, struct str text, struct err *err);
 void yaml_doc_deinit(struct yaml_doc *doc);
 
 const struct yaml_node *yaml_get(const struct yaml_node *map, struct str key); /* the last one; NULL if absent */

@@ -8,7 +8,8 @@
 
 static const struct label a_labels[] = { { STR_INIT("job"), STR_INIT("b") } };
 static const struct label b_labels[] = { { STR_INIT("__value__"), STR_INIT("sv") }, { STR_INIT("job"), STR_INIT("a") } };
-static const struct template_sample samples[] = { { { a_labels, 1 }, 1.5 }, { { b_labels, 2 }, 2 } };
+static const struct template_sample samples[] = { { { a_labels, 1 }, { .kind = TVAL_FLOAT, .v.f = 1.5 } },
+                                                  { { b_labels, 2 }, { .kind = TVAL_FLOAT, .v.f = 2 } } };
 
 static bool query(void *arg, struct tval_call *c, struct str expr, struct tval *out, struct err *err)
 {
@@ -123,7 +124,7 @@ static void prometheus_queries_and_links(void **state)
         { "{{ externalURL }}{{ pathPrefix }}", "http://p/x/x", NULL },
         { "{{ stripPort \"[::1]:80\" }} {{ stripDomain \"a.b.c:80\" }} {{ stripDomain \"10.0.0.1:80\" }}",
           "::1 a:80 10.0.0.1:80", NULL },
-        { "{{ title \"aBC dE\" }}", "ABC DE", NULL },
+        { "{{ title \"aBC dE db.example.org 1h5m\" }}", "ABC DE Db.example.org 1H5m", NULL },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);
