@@ -114,7 +114,7 @@ static bool load_config(struct app *a, struct config **c, struct err *err)
                                             .fs = fs_posix(),
                                             .local_zone = zones_get(STR("Local")),
                                             .extra_scrape_metrics = feature_on(&a->features, FEATURE_EXTRA_SCRAPE_METRICS),
-                                            .tsdb_path_given = a->o->tsdb_path_given,
+                                            .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
                                             .environment = env_get };
     notices_init(&notices);
     bool ok = fs_read_file(fs_posix(), a->config_path, CONFIG_FILE_MAX, &text, err) &&

@@ -182,7 +182,8 @@ static bool has_prometheus_section(const struct yaml_node *root)
         STR_INIT("remote_write"),   STR_INIT("remote_read"),         STR_INIT("storage"),    STR_INIT("otlp"),
         STR_INIT("runtime"),
     };
-    return any_key(root, keys, ARRAY_LEN(keys));
+    return any_key(root, keys, ARRAY_LEN(keys)) ||
+           (!has_alert_section(root) && global_config_names_prometheus(yaml_get(root, STR("global"))));
 }
 
 /* ---- Checks of the whole ---- */

@@ -64,6 +64,14 @@ static const struct bind alertmanager_fields[] = {
     BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind),
 };
 
+bool global_config_names_prometheus(const struct yaml_node *global)
+{
+    for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
+        if (yaml_get(global, str_c(prometheus_fields[i].key)))
+            return true;
+    return false;
+}
+
 /* What upstream has as a pointer is always shown, the others only when they are on. */
 static void fill_switches(struct scrape_settings *s)
 {

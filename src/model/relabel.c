@@ -141,7 +141,7 @@ bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names, st
     r->names = names;
     if (!r->has_separator)
         r->separator = STR(";");
-    if (!r->has_regex)
+    if (!r->has_regex && !r->re) /* a rule of a file has it, and its dump knows the default by the address */
         r->regex_text = STR("(.*)");
     if (!r->has_replacement)
         r->replacement = STR("$1");
