@@ -32,6 +32,8 @@ struct expfmt_nhcb {
     struct buf type_of;   /* family of the last TYPE */
     struct buf family;    /* of the histogram */
     uint64_t hash;        /* of its labels without name and le */
+    bool has_t;           /* of its last series */
+    int64_t t;
     struct buf series;
     struct gathered_exemplar *exemplars;
     size_t exemplars_n, exemplars_capacity, exemplar_at;
@@ -158,6 +160,8 @@ static bool gather(struct expfmt_parser *p, struct labels ls)
     if (n->state != GATHERING)
         begin(n, family, ls);
     gather_exemplars(p);
+    n->has_t = p->has_t;
+    n->t = p->t;
     if (part == PART_BUCKET)
         classic_bucket(&n->histogram, le, p->value);
     else if (part == PART_COUNT)
@@ -190,6 +194,8 @@ static bool give(struct expfmt_parser *p, enum expfmt_entry *entry)
     p->h = h;
     p->fh = fh;
     p->value = 0;
+    p->has_t = n->has_t;
+    p->t = n->t;
     p->has_exemplar = false;
     n->exemplar_at = 0;
     nhcb_next_exemplar(p);

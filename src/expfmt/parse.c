@@ -219,7 +219,7 @@ bool expfmt_float(struct str s, double *v, struct err *err)
 void expfmt_write_bound(struct buf *out, double v)
 {
     size_t from = out->n;
-    num_write_f64(out, v, 'g', -1);
+    num_write_f64(out, v == 0 ? 0 : v, 'g', -1); /* -0 is 0 */
     if (isnan(v) || isinf(v))
         return;
     for (size_t i = from; i < out->n; i++) {
@@ -432,15 +432,8 @@ static bool spans_again(struct expfmt_parser *p, struct err *err)
     return ok;
 }
 
-bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err)
+static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err)
 {
-    if (nhcb_is_giving(p)) {
-        *out = labels_copy(a, nhcb_labels(p));
-        *duplicate = false;
-        return true;
-    }
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
-        return proto_labels(p, a, out, duplicate);
     if (!spans_again(p, err))
         return false;
     if (!p->has_name)
@@ -460,6 +453,37 @@ bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
         *duplicate |= str_eq(v[i - 1].name, v[i].name);
     *out = (struct labels){ v, n };
     return true;
+}
+
+/* What metadata says takes the place of labels of the same names. */
+static struct labels with_type_and_unit(const struct expfmt_parser *p, struct arena *a, struct labels ls)
+{
+    struct label *v = arena_alloc_array(a, ls.n + 2, sizeof *v);
+    size_t n = 0;
+    if (p->type != EXPFMT_UNKNOWN)
+        v[n++] = (struct label){ STR("__type__"), expfmt_type_text(p->type) };
+    if (p->unit.n)
+        v[n++] = (struct label){ STR("__unit__"), p->unit };
+    const struct labels said = { v, n };
+    for (size_t i = 0; i < ls.n; i++) {
+        if (!labels_has(said, ls.v[i].name))
+            v[n++] = ls.v[i];
+    }
+    sort_labels(v, n);
+    return (struct labels){ v, n };
+}
+
+bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err)
+{
+    if (nhcb_is_giving(p)) {
+        *out = labels_copy(a, nhcb_labels(p));
+        *duplicate = false;
+        return true;
+    }
+    bool ok = p->syntax == EXPFMT_SYNTAX_PROTOBUF ? proto_labels(p, a, out, duplicate) : text_labels(p, a, out, duplicate, err);
+    if (ok && p->type_and_unit)
+        *out = with_type_and_unit(p, a, *out);
+    return ok;
 }
 
 bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err)
@@ -527,13 +551,21 @@ static struct expfmt_mark mark_of(const struct expfmt_parser *p, struct str s)
     return (struct expfmt_mark){ str_hash(s, p->seed), u32_from_size(s.n) };
 }
 
+/* The same comment says different things in the two text formats, so it has different marks. Its own inverse. */
+static struct expfmt_mark in_syntax(const struct expfmt_parser *p, struct expfmt_mark comment)
+{
+    return (struct expfmt_mark){ comment.hash ^ (uint64_t)p->syntax, comment.n };
+}
+
 struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry entry)
 {
     if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
         return mark_of(p, p->series);
     if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->at == 0 || p->text.p[p->at - 1] != '\n')
         return (struct expfmt_mark){ 0 };
-    return mark_of(p, str_of(p->text.p + p->entry_at, p->at - 1 - p->entry_at));
+    if (entry == EXPFMT_UNIT && p->type_and_unit) /* a new series behind it needs its text */
+        return (struct expfmt_mark){ 0 };
+    return in_syntax(p, mark_of(p, str_of(p->text.p + p->entry_at, p->at - 1 - p->entry_at)));
 }
 
 static bool goes_on_with(const struct expfmt_parser *p, struct expfmt_mark known, char end)
@@ -545,7 +577,7 @@ static bool goes_on_with(const struct expfmt_parser *p, struct expfmt_mark known
 
 bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known)
 {
-    if (!goes_on_with(p, known, '\n'))
+    if (!goes_on_with(p, in_syntax(p, known), '\n'))
         return false;
     p->at += known.n + 1;
     return true;

@@ -76,6 +76,7 @@ struct expfmt_parser {
     size_t at;
     bool keep_bounds; /* set after init: le and quantile stay as they are written (backfill) */
     bool keep_empty;  /* set after init: expfmt_labels() gives labels without a value, too */
+    bool type_and_unit; /* set after init: expfmt_labels() gives __type__ and __unit__ where the page says them */
     uint64_t seed;    /* set after init: of marks */
     /* the current entry */
     size_t entry_at;   /* where its line begins (text formats) */
@@ -86,6 +87,7 @@ struct expfmt_parser {
     struct str family; /* of metadata; unescaped */
     struct str meta;   /* help or unit, unescaped; valid until the next entry */
     enum expfmt_type type; /* of the last TYPE */
+    struct str unit;       /* of the last UNIT, also one of another family, as upstream; protobuf: of the family */
     bool has_exemplar;
     struct str exemplar_labels; /* raw, in braces */
     double exemplar_value;

@@ -188,6 +188,8 @@ static bool take_metadata(struct expfmt_parser *p, enum expfmt_entry *entry, str
         return set_type(p, text, err);
     if (*entry == EXPFMT_UNIT && !check_unit(p, text, err))
         return false;
+    if (*entry == EXPFMT_UNIT)
+        p->unit = text;
     if (!utf8_valid(text))
         return err_set(err, ERR_INVALID, "help text \"%.*s\" is not a valid utf8 string", STR_ARG(text));
     size_t from = p->scratch.n;

@@ -126,7 +126,7 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
         }
     }
     m->stage = STAGE_HELP;
-    m->open = true;
+    m->open = m->metrics_count > 0;
     return !r.failed || damaged(err);
 }
 
@@ -331,7 +331,7 @@ static bool is_native(const struct raw_histogram *h)
     return h->spans_count[0] > 0 || h->spans_count[1] > 0 || h->zero_threshold > 0 || h->zero_count > 0;
 }
 
-static void push_native(struct expfmt_proto *m, const struct raw_histogram *h, bool gauge)
+static void make_native(struct expfmt_proto *m, const struct raw_histogram *h, bool gauge)
 {
     enum counter_reset_hint hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
     m->native_is_float = h->count_float > 0 || h->zero_count_float > 0;
@@ -358,10 +358,6 @@ static void push_native(struct expfmt_proto *m, const struct raw_histogram *h, b
             .negative = { h->spans[1], h->spans_count[1], h->deltas[1], h->deltas_count[1] },
         };
     }
-    struct item *i = push_item(m, STR_EMPTY, 0);
-    i->kind = ITEM_NATIVE;
-    i->exemplars = h->exemplars;
-    i->exemplars_count = h->exemplars_count;
 }
 
 struct raw_bucket {
@@ -423,6 +419,23 @@ static bool push_classic(struct expfmt_proto *m, const struct raw_histogram *h, 
     return true;
 }
 
+/* The entry of m->ih or m->fh. A histogram without exemplars of its own has those of its classic buckets. */
+static bool push_native(struct expfmt_proto *m, const struct raw_histogram *h, struct err *err)
+{
+    struct item *i = push_item(m, STR_EMPTY, 0);
+    i->kind = ITEM_NATIVE;
+    i->exemplars = h->exemplars;
+    i->exemplars_count = h->exemplars_count;
+    for (size_t k = 0; h->exemplars_count == 0 && k < h->buckets_count; k++) {
+        struct raw_bucket b;
+        if (!read_raw_bucket(h->buckets[k], &b, err))
+            return false;
+        if (b.exemplar.p)
+            h->exemplars[i->exemplars_count++] = b.exemplar; /* raw_init() made as much room as for buckets */
+    }
+    return true;
+}
+
 /* The classic histogram as a native one with custom buckets. False: its counts contradict each other. */
 static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h, struct err *err)
 {
@@ -430,17 +443,15 @@ static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h
     const struct int_histogram *ih;
     const struct float_histogram *fh;
     bool gauge = m->type == PB_GAUGE_HISTOGRAM;
-    struct str *exemplars = arena_alloc_array(&m->metric_memory, h->buckets_count, sizeof *exemplars);
-    size_t n = 0;
     classic_count(&c, h->count_float != 0 ? h->count_float : (double)h->count);
     c.sum = h->sum;
     for (size_t i = 0; i < h->buckets_count; i++) {
         struct raw_bucket b;
-        if (!read_raw_bucket(h->buckets[i], &b, err))
+        if (!read_raw_bucket(h->buckets[i], &b, err)) {
+            classic_deinit(&c);
             return false;
+        }
         classic_bucket(&c, b.bound, b.count);
-        if (b.exemplar.p)
-            exemplars[n++] = b.exemplar;
     }
     bool ok = classic_convert(&c, &m->metric_memory, &ih, &fh);
     classic_deinit(&c);
@@ -454,11 +465,7 @@ static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h
         m->ih = *ih;
         m->ih.hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
     }
-    struct item *i = push_item(m, STR_EMPTY, 0);
-    i->kind = ITEM_NATIVE;
-    i->exemplars = exemplars;
-    i->exemplars_count = n;
-    return true;
+    return push_native(m, h, err);
 }
 
 static bool read_histogram(struct expfmt_proto *m, struct str message, struct err *err)
@@ -468,7 +475,9 @@ static bool read_histogram(struct expfmt_proto *m, struct str message, struct er
         return false;
     bool native = m->native && is_native(&h);
     if (native)
-        push_native(m, &h, m->type == PB_GAUGE_HISTOGRAM);
+        make_native(m, &h, m->type == PB_GAUGE_HISTOGRAM);
+    if (native && !push_native(m, &h, err))
+        return false;
     if (native && !(m->keep_classic && h.buckets_count > 0))
         return true;
     bool convert = m->to_nhcb && !native;
@@ -543,6 +552,8 @@ static void make_series(struct expfmt_parser *p, const struct expfmt_proto *m, c
     }
     buf_byte(b, '\xff');
     buf_str(b, i->extra_value);
+    if (p->type_and_unit)
+        buf_printf(b, "\xff%d%.*s", (int)p->type, STR_ARG(p->unit));
     p->series = buf_view(b);
 }
 
@@ -623,6 +634,7 @@ static bool give_metadata(struct expfmt_parser *p, struct expfmt_proto *m, enum 
         if (stage == STAGE_TYPE) {
             *entry = EXPFMT_TYPE;
             p->type = type_of(m);
+            p->unit = m->unit;
             return true;
         }
         if (stage == STAGE_UNIT && m->unit.n) {
@@ -656,7 +668,7 @@ bool proto_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *e
             *entry = EXPFMT_END;
             return true;
         }
-        if (!label_name_is_utf8(m->name))
+        if (m->open && !label_name_is_utf8(m->name))
             return err_set(err, ERR_INVALID, "invalid metric name: %.*s", STR_ARG(m->name));
     }
 }

@@ -185,7 +185,7 @@ bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *er
     for (;;) {
         line = p->at;
         skip_blanks(p);
-        if (p->at >= p->text.n) {
+        if (p->at >= p->text.n || p->text.p[p->at] == '\0') { /* a C string that was sent with its end */
             *entry = EXPFMT_END;
             return true;
         }

@@ -103,6 +103,7 @@ void float_histogram_mul(struct float_histogram *h, double factor);
 void float_histogram_div(struct float_histogram *h, double divisor);
 /* Removes empty buckets and joins spans. */
 void float_histogram_compact(struct arena *a, struct float_histogram *h);
+void int_histogram_compact(struct arena *a, struct int_histogram *h);
 /* To a lower exponential schema; bucket counts are added up. */
 void float_histogram_reduce(struct arena *a, struct float_histogram *h, int32_t schema);
 void int_histogram_reduce(struct arena *a, struct int_histogram *h, int32_t schema);

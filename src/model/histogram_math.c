@@ -497,7 +497,7 @@ void float_histogram_reduce(struct arena *a, struct float_histogram *h, int32_t 
     h->schema = schema;
 }
 
-static void reduce_int_side(struct arena *a, struct int_side *s, int32_t steps)
+static void reduce_int_side(struct arena *a, struct int_side *s, int32_t steps, bool keep_empty)
 {
     struct histogram_span *spans = arena_alloc_array(a, s->deltas_count + 1, sizeof *spans);
     int64_t *deltas = arena_alloc_array(a, s->deltas_count + 1, sizeof *deltas);
@@ -507,6 +507,8 @@ static void reduce_int_side(struct arena *a, struct int_side *s, int32_t steps)
     int32_t last = 0;
     while (side_next(&c)) {
         count += (uint64_t)s->deltas[c.bucket];
+        if (count == 0 && !keep_empty)
+            continue;
         int32_t index = reduced_index(c.index, steps);
         if (n == 0 || index != last) {
             if (n > 0)
@@ -533,8 +535,14 @@ void int_histogram_reduce(struct arena *a, struct int_histogram *h, int32_t sche
     h->schema = schema;
     if (steps == 0)
         return;
-    reduce_int_side(a, &h->positive, steps);
-    reduce_int_side(a, &h->negative, steps);
+    reduce_int_side(a, &h->positive, steps, true);
+    reduce_int_side(a, &h->negative, steps, true);
+}
+
+void int_histogram_compact(struct arena *a, struct int_histogram *h)
+{
+    reduce_int_side(a, &h->positive, 0, false);
+    reduce_int_side(a, &h->negative, 0, false);
 }
 
 /* Counter resets */

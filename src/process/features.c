@@ -27,7 +27,7 @@ static const struct {
     { "promql-per-step-stats", FEATURE_PROMQL_PER_STEP_STATS, "Experimental per-step statistics reporting" },
     { "use-start-timestamps", FEATURE_USE_START_TIMESTAMPS, "Start timestamps are used by PromQL's functions of counters." },
     { "created-timestamp-zero-ingestion", FEATURE_START_ZEROS, "The start of a counter that remote write 2.0 brings is a sample of 0. Scrapes write none." },
-    { "type-and-unit-labels", FEATURE_TYPE_AND_UNIT_LABELS, "Experimental type and unit labels: PromQL looks at them." },
+    { "type-and-unit-labels", FEATURE_TYPE_AND_UNIT_LABELS, "Experimental type and unit labels: series get them, PromQL looks at them." },
     { "native-histograms", FEATURE_NATIVE_HISTOGRAMS, "Experimental native histogram support enabled." },
     { "concurrent-rule-eval", FEATURE_CONCURRENT_RULE_EVAL, "Experimental concurrent rule evaluation enabled." },
     { "otlp-native-delta-ingestion", FEATURE_OTLP_NATIVE_DELTA, "Enabling native ingestion of delta OTLP metrics, storing the raw sample values without conversion." },

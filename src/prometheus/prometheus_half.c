@@ -375,6 +375,7 @@ static bool start_scraping(struct prometheus_half *p, struct err *err)
         .options = p->o.options, .storage = tsdb_storage(p->db), .fs = p->o.fs, .seed = p->o.seed, .hostname = p->o.hostname,
         .registry = p->o.registry, .loop_metrics = p->o.loop_metrics, .mailbox_metrics = p->o.mailbox_metrics,
         .reload = p->o.reload, .discovery_stats = p->discovery,
+        .type_and_unit = feature_on(p->o.features, FEATURE_TYPE_AND_UNIT_LABELS),
     };
     if (!scraping_start(&o, &p->scraping, err))
         return false;

@@ -20,6 +20,7 @@ struct scraping_options {
     struct fs *fs;
     uint64_t seed;
     struct str hostname;
+    bool type_and_unit; /* the feature type-and-unit-labels */
     struct metric_registry *registry;
     struct discovery_stats *discovery_stats;
     struct loop_metrics *loop_metrics;

@@ -50,6 +50,7 @@ void intake_begin(struct intake *in, const struct intake_page *page)
     expfmt_parser_init(&in->parser, page->syntax, page->body);
     in->parser.seed = in->seed;
     in->parser.keep_empty = true;
+    in->parser.type_and_unit = r->type_and_unit;
     expfmt_parser_native(&in->parser, r->native_histograms, r->always_classic_histograms);
     if (r->classic_to_nhcb)
         expfmt_parser_nhcb(&in->parser, r->always_classic_histograms);
@@ -73,17 +74,19 @@ static size_t buckets_of(const struct expfmt_parser *p)
                 : p->fh->positive.buckets_count + p->fh->negative.buckets_count;
 }
 
-/* Makes the parser's histogram coarser. */
+/* Makes the parser's histogram coarser, and leaves out its empty buckets. */
 static void reduce(struct intake *in, struct int_histogram *h, struct float_histogram *fh, int32_t schema)
 {
     struct expfmt_parser *p = &in->parser;
     if (p->h) {
         *h = *p->h;
         int_histogram_reduce(&in->memory, h, schema);
+        int_histogram_compact(&in->memory, h);
         p->h = h;
     } else {
         *fh = *p->fh;
         float_histogram_reduce(&in->memory, fh, schema);
+        float_histogram_compact(&in->memory, fh);
         p->fh = fh;
     }
 }
@@ -99,6 +102,8 @@ static bool fit_histogram(struct intake *in, struct int_histogram *h, struct flo
         schema = in->page.rules->schema_max;
         reduce(in, h, fh, schema);
     }
+    if (exponential && most && buckets_of(p) > most) /* clients fill short gaps with empty buckets, which do not count */
+        reduce(in, h, fh, schema);
     while (most && buckets_of(p) > most) {
         if (!exponential || schema <= HISTOGRAM_SCHEMA_MIN)
             return false;

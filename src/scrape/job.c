@@ -73,7 +73,7 @@ static bool rules_equal(const struct relabel_rule *a, const struct relabel_rule 
 
 bool job_gives_same_series(const struct scrape_config *a, const struct scrape_config *b)
 {
-    bool same = a->honor_labels == b->honor_labels && a->validation == b->validation &&
+    bool same = a->honor_labels == b->honor_labels && a->validation == b->validation && a->extra_metrics == b->extra_metrics &&
                 a->limits.labels == b->limits.labels && a->limits.label_name_length == b->limits.label_name_length &&
                 a->limits.label_value_length == b->limits.label_value_length &&
                 a->metric_relabel_count == b->metric_relabel_count;

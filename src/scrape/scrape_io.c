@@ -367,6 +367,12 @@ struct outcome {
     struct str cause;      /* err's text without the request in front */
 };
 
+/* 0: none. A job says so with a negative size, for 0 inherits the global limit. */
+static size_t body_limit(const struct scrape_config *c)
+{
+    return c->limits.body_size_bytes > 0 ? size_from_i64(c->limits.body_size_bytes) : 0;
+}
+
 static bool too_long(struct scrape *s)
 {
     counter_add_shared(&s->shard->scraper->o.stats->exceeded_body_size, 1);
@@ -412,7 +418,7 @@ static void begin_reading(struct scrape *s, struct str body, struct str content_
     struct shard *sh = s->shard;
     struct intake_counts none = { 0 };
     enum expfmt_syntax syntax = EXPFMT_SYNTAX_TEXT;
-    size_t most = size_from_i64(s->job->config->limits.body_size_bytes);
+    size_t most = body_limit(s->job->config);
     if (most && body.n >= most) {
         too_long(s);
         fail_to_get(s);
@@ -680,6 +686,7 @@ static void set_job(struct scrape *s, struct scrape_job *job)
     s->rules = (struct intake_rules){
         .config = c, .target = t->visible, .native_histograms = t->native_histograms,
         .always_classic_histograms = t->always_classic_histograms, .classic_to_nhcb = t->classic_to_nhcb,
+        .type_and_unit = s->shard->scraper->o.type_and_unit,
         .schema_max = schema_for(c->limits.native_histogram_min_bucket_factor),
     };
     struct buf seconds = { 0 };
@@ -691,7 +698,7 @@ static void set_job(struct scrape *s, struct scrape_job *job)
     s->headers[2] = (struct http_header){ STR("User-Agent"), s->shard->scraper->o.user_agent };
     s->headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"), { s->timeout_text, text.n } };
     buf_deinit(&seconds);
-    size_t most = size_from_i64(c->limits.body_size_bytes);
+    size_t most = body_limit(c);
     struct addr to;
     bool plain = is_plain(s, &to);
     if (plain && !s->line)

@@ -24,6 +24,7 @@ struct scraper_options {
     unsigned threads;         /* 0: one for each core, four at most */
     struct str user_agent;
     int64_t tolerance_ms;     /* --scrape.timestamp-tolerance; < 0: times are not aligned */
+    bool type_and_unit;       /* of a family become labels of its series */
     uint64_t seed;            /* of hashes in memory */
     uint64_t offset_seed;     /* of the place in the interval; differs between replicas */
     /* May be NULL. A scrape failed; for scrape_failure_log_file. Any of the scraping threads. */
