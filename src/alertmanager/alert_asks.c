@@ -82,6 +82,25 @@ static void get_status(struct alert_thread *t, struct api_ask *q)
     answer(q, true);
 }
 
+static void look_up_way(struct alert_thread *t, struct keeper_now now, struct api_way *way)
+{
+    struct nflog *log = keeper_nflog(t->keeper);
+    struct arena a;
+    mono_ms next = dispatch_next_flush(keeper_dispatch(t->keeper), way->route, labels_fingerprint(way->group));
+    way->next_flush = mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < way->logged_count; i++, arena_reset(&a)) {
+        struct api_logged *l = &way->logged[i];
+        struct nflog_entry e;
+        if (!nflog_timestamp(log, l->key, &e.timestamp) || !nflog_query(log, &a, l->key, &e)) /* a query in vain counts as an error */
+            continue;
+        l->at = wire_time_to_ms(e.timestamp);
+        for (size_t k = 0; k < e.firing_count; k++)
+            l->has_alert |= e.firing[k] == way->alert;
+    }
+    arena_deinit(&a);
+}
+
 void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q)
 {
     struct keeper_now now = alert_thread_now(t);
@@ -123,10 +142,8 @@ void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q)
         return;
     case API_HISTORY:
         q->history = history_log_view(t->history, wire_time_to_ms(q->now));
-        q->told = arena_alloc_array(q->arena, q->keys_count, sizeof *q->told);
-        for (size_t i = 0; i < q->keys_count; i++)
-            if (!nflog_timestamp(keeper_nflog(t->keeper), q->keys[i], &q->told[i]))
-                q->told[i] = (struct wire_time){ 0 };
+        for (size_t i = 0; i < q->ways_count; i++)
+            look_up_way(t, now, q->ways[i]);
         answer(q, true);
         return;
     case API_COLLECT:

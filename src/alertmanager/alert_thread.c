@@ -218,6 +218,7 @@ void alert_thread_perform(struct alert_thread *t)
     for (size_t i = 0; i < out->n; i++)
         perform_kept(t, &out->v[i]);
     keeper_out_reset(t->keeper);
+    history_log_catch_up(t->history);
     turn_soon(t);
 }
 
@@ -680,6 +681,7 @@ static void run(void *arg)
         events_shutdown(&t->events, clock_agreed());
         t->hooks.events(t->hooks.arg, &t->events.lines);
     }
+    dispatch_set_history(keeper_dispatch(t->keeper), NULL);
     history_log_stop(t->history);
     t->history = NULL;
 }
@@ -724,6 +726,8 @@ struct alert_thread *alert_thread_start(const struct alert_thread_options *optio
     if (open_folder(t, err) && (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL) {
         t->history = history_log_start(t->loop, t->o.fs, t->o.options->storage_path, t->o.options->history_retention_ms, err);
         register_metrics(t);
+        if (t->history)
+            dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
         if (t->history && hooks->broadcast)
             history_log_on_news(t->history, tell_events, t);
         if (t->history && thread_start(&t->thread, "alert", run, t, err))

@@ -33,7 +33,7 @@ struct history_log {
     struct fs *fs; /* from here on the writer's */
     struct buf path, old_path;
     struct fs_file *file;
-    uint64_t size;
+    uint64_t size; /* of whole events: a torn end is cut off, or nothing behind it could be read */
     bool failing;
 };
 
@@ -47,9 +47,10 @@ static bool append(struct history_log *l, struct str bytes, struct err *err)
         l->file = NULL;
         if (!l->fs->rename(l->fs, path, buf_view(&l->old_path), err))
             return false;
+        l->size = 0;
     }
     if (!l->file && !(l->fs->open(l->fs, path, FS_WRITE | FS_CREATE, &l->file, err) &&
-                      l->fs->size(l->fs, l->file, &l->size, err)))
+                      l->fs->truncate(l->fs, l->file, l->size, err)))
         return false;
     if (!l->fs->write(l->fs, l->file, l->size, bytes.p, bytes.n, err))
         return false;
@@ -75,15 +76,18 @@ static void run(void *arg)
     loop_run(((struct history_log *)arg)->loop);
 }
 
-static void restore(struct history_log *l, struct str path)
+/* Returns how many bytes of the file are good. */
+static size_t restore(struct history_log *l, struct str path)
 {
+    size_t good = 0;
     struct buf bytes = { 0 };
     struct err err = { 0 };
     if (fs_read_file(l->fs, path, HISTORY_BYTES_MAX, &bytes, &err))
-        history_restore(l->history, buf_view(&bytes));
+        good = history_restore(l->history, buf_view(&bytes));
     else if (err.code != ERR_NOT_FOUND)
         log_warn("The log of events cannot be read", LOG_STR("file", path), LOG_ERR(&err));
     buf_deinit(&bytes);
+    return good;
 }
 
 /* ---- what happens ---- */
@@ -111,6 +115,17 @@ static void added(struct history_log *l)
 {
     if (!timer_is_armed(&l->timer.entry))
         loop_timer_in(l->owner, &l->timer, HISTORY_DELAY_MS);
+}
+
+struct history *history_log_core(struct history_log *l)
+{
+    return l->retention_ms ? l->history : NULL;
+}
+
+void history_log_catch_up(struct history_log *l)
+{
+    if (l && history_has_news(l->history))
+        added(l);
 }
 
 /* Of this replica's doing, and of interest to the others. */
@@ -189,8 +204,9 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
     if (l->retention_ms == 0)
         return;
     arena_reset(&l->arena);
+    double age = fires ? (double)(now - wire_time_to_ms(a->starts_at)) / 1000 : 0;
     history_add_alert(l->history, a->fp, &(struct history_event){ .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED, .at = now,
-                                                                  .labels = alert_labels(a, &l->arena) });
+                                                                  .labels = alert_labels(a, &l->arena), .seconds = age });
     added(l);
 }
 
@@ -297,7 +313,7 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct 
     buf_printf(&l->old_path, "%.*s/history.old", STR_ARG(dir));
     if (retention_ms) {
         restore(l, buf_view(&l->old_path));
-        restore(l, buf_view(&l->path));
+        l->size = restore(l, buf_view(&l->path));
     }
     l->loop = loop_new("history", NULL);
     l->inbox = mailbox_new(l->loop, "history", LETTERS_MAX, NULL, write_letter, l);

@@ -33,5 +33,8 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
 void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c);
 void history_log_members(struct history_log *l, wall_ms now, const struct claim_members *members);
 struct history_view *history_log_view(struct history_log *l, wall_ms now);
+/* For a core that adds events itself; NULL if none are kept. After its steps history_log_catch_up() sends them to the file. */
+struct history *history_log_core(struct history_log *l);
+void history_log_catch_up(struct history_log *l);
 
 #endif

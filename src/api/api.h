@@ -112,6 +112,9 @@ void api_get_summary(struct api_call *c);
 void api_get_group_alerts(struct api_call *c);
 void api_get_match(struct api_call *c);
 void api_get_events(struct api_call *c); /* v2_events.c */
+void api_get_routes(struct api_call *c); /* v2_counts.c */
+void api_get_mutes(struct api_call *c);
+void api_get_day(struct api_call *c);
 void api_get_why(struct api_call *c);    /* v2_why.c */
 void api_get_cluster(struct api_call *c); /* v2_cluster.c */
 

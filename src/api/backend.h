@@ -28,7 +28,7 @@ enum api_question {
     API_SILENCE_EXPIRE, /* in: id */
     API_STATUS,         /* out: cluster */
     API_NODES,          /* out: cluster, nodes: self and whoever is or should be there, by name */
-    API_HISTORY,        /* out: history; and for each key the time when somebody, here or elsewhere, notified under it */
+    API_HISTORY,        /* out: history; in and out: ways */
     API_COLLECT,        /* gauges that need a walk are brought up to date */
     API_RELOAD,
 };
@@ -56,6 +56,20 @@ struct api_node { /* one replica */
     struct str trouble; /* why it would refuse a silence; empty: it would not */
 };
 
+struct api_logged { /* what the notification log has of one integration of a group */
+    struct str key;
+    wall_ms at;     /* out: when it was last notified, here or elsewhere; 0: never */
+    bool has_alert; /* out: the alert was in that notification, firing */
+};
+struct api_way { /* one alert at one of its routes */
+    uint64_t alert; /* labels_nflog_hash() */
+    const struct route *route;
+    struct labels group;
+    wall_ms next_flush; /* out; 0: there is no such group */
+    struct api_logged *logged;
+    size_t logged_count;
+};
+
 struct api_ask {
     enum api_question what;
     void (*done)(struct api_ask *q);
@@ -78,9 +92,8 @@ struct api_ask {
     const struct api_node *nodes;
     size_t nodes_count;
     struct history_view *history;
-    const struct str *keys; /* in: of the notification log */
-    struct wire_time *told; /* out, in the arena: 0: nobody */
-    size_t keys_count;
+    struct api_way **ways;
+    size_t ways_count;
 
     void *state;      /* the handler's own */
 };

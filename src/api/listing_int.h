@@ -56,4 +56,12 @@ bool listing_concerns(struct listing *l, const struct dispatch_alert_row *row);
 /* As GET /alerts has it, into l->json; group NULL: outside of one. */
 void listing_write_alert(struct listing *l, uint32_t row, const struct dispatch_group_row *group);
 
+/* v2_summary.c: ids, which are written as fingerprints are. Sibling routes with the same matchers share their groups' keys. */
+uint64_t listing_group_id(struct str key, struct str receiver);
+MUST_CHECK bool listing_parse_id(struct str text, uint64_t *id);
+/* 0 if it is not given. False: answered. */
+MUST_CHECK bool listing_param_id(struct api_call *c, struct str name, uint64_t *id);
+/* The labels that the matchers with `=` of the filter spell. */
+struct labels listing_filter_labels(struct listing *l);
+
 #endif

@@ -168,6 +168,9 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/alerts" }, api_get_group_alerts, 0 },
     { { "GET", "/tocsin/match" }, api_get_match, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, 0 },
+    { { "GET", "/tocsin/routes" }, api_get_routes, 0 },
+    { { "GET", "/tocsin/mutes" }, api_get_mutes, 0 },
+    { { "GET", "/tocsin/day" }, api_get_day, 0 },
     { { "GET", "/tocsin/why" }, api_get_why, 0 },
     { { "GET", "/tocsin/cluster" }, api_get_cluster, 0 },
 };

@@ -1,11 +1,10 @@
 /* GET /api/v2/tocsin/events: what happened, newest first. `filter` matches the labels of an alert, or of the group that was told;
  * `fingerprint` names one alert, `kind` is alert, notification, silence or cluster; `from` and `to` are times, `limit` says how many.
+ * `receiver` is a name, `group` the id of one.
  * latest=true: of what a group's integration was told, only the last; failed=true: only what did not reach it.
  *
  * A view of the log is walked on the thread of the request; what was asked for is found or the end is reached. */
-#include "api/events_int.h"
-
-#include "api/api.h"
+#include "api/listing_int.h"
 #include "api/time_param.h"
 #include "base/map.h"
 #include "base/num.h"
@@ -22,18 +21,31 @@ static const struct {
     [HISTORY_SENT] = { "notification", "told" },       [HISTORY_REFUSED] = { "notification", "not told" },
     [HISTORY_SILENCED] = { "silence", "silence" },     [HISTORY_SILENCE_OVER] = { "silence", "silence over" },
     [HISTORY_JOINED] = { "cluster", "joined" },        [HISTORY_LEFT] = { "cluster", "left" },
+    [HISTORY_MUTED] = { "alert", "muted" },
 };
 
-struct labels event_labels(struct arena *a, const struct history_event *e)
+/* Of "<route>:{a="x"}" the part in the last braces. Values are quoted and may hold anything. */
+static struct str labels_of_key(struct str key)
+{
+    size_t last = key.n;
+    bool quoted = false;
+    for (size_t i = 1; i < key.n; i++) {
+        if (quoted && key.p[i] == '\\')
+            i++;
+        else if (key.p[i] == '"')
+            quoted = !quoted;
+        else if (!quoted && key.p[i] == '{' && key.p[i - 1] == ':')
+            last = i;
+    }
+    return str_from(key, last);
+}
+
+/* Of an alert its own; of a notification those of its group. */
+static struct labels event_labels(struct arena *a, const struct history_event *e)
 {
     struct matchers ms;
     struct err err = { 0 };
-    size_t at = e->group.n;
-    if (e->labels.n || (e->kind != HISTORY_SENT && e->kind != HISTORY_REFUSED))
-        return e->labels;
-    while (at > 0 && !(e->group.p[at - 1] == '{' && (at == 1 || e->group.p[at - 2] == ':'))) /* the last part of a group's key */
-        at--;
-    if (at == 0 || !matchers_parse(a, MATCHER_UTF8, str_from(e->group, at - 1), &ms, NULL, &err))
+    if (!e->receiver.n || !matchers_parse(a, MATCHER_UTF8, labels_of_key(e->group), &ms, NULL, &err))
         return e->labels;
     struct label *v = arena_alloc_array(a, ms.n, sizeof *v);
     for (size_t i = 0; i < ms.n; i++)
@@ -43,7 +55,7 @@ struct labels event_labels(struct arena *a, const struct history_event *e)
     return ls;
 }
 
-void event_text(struct buf *out, const struct history_event *e, struct labels ls)
+static void event_text(struct buf *out, const struct history_event *e, struct labels ls)
 {
     buf_str(out, str_c(names[e->kind].text));
     if (e->receiver.n)
@@ -62,20 +74,20 @@ void event_text(struct buf *out, const struct history_event *e, struct labels ls
 
 struct events {
     struct matchers filters;
-    struct str kind;
-    struct str fingerprint; /* of an alert; empty: any event */
+    struct str kind, receiver;
+    uint64_t alert, group; /* ids; 0: any */
     int64_t from, to, limit;
     bool latest, failed;
     struct map64 told; /* with `latest`: groups and integrations that had their turn */
 };
 
-static bool is_of(const struct history_event *e, struct str fp)
+/* An event names the integration: "<receiver>/webhook[0]". */
+static struct str receiver_of(const struct history_event *e)
 {
-    struct buf text = { 0 };
-    fingerprint_write(&text, labels_fingerprint(e->labels));
-    bool same = e->labels.n && str_eq(buf_view(&text), fp);
-    buf_deinit(&text);
-    return same;
+    size_t n = e->receiver.n;
+    while (n && e->receiver.p[--n] != '/')
+        ;
+    return str_sub(e->receiver, 0, n);
 }
 
 static bool is_last_word(struct events *ev, const struct history_event *e)
@@ -83,13 +95,29 @@ static bool is_last_word(struct events *ev, const struct history_event *e)
     return !ev->latest || !e->receiver.n || !map64_put(&ev->told, str_hash(e->receiver, str_hash(e->group, 0)) | 1, ev);
 }
 
-static bool passes(struct events *ev, const struct history_event *e, struct labels ls)
+static bool passes(struct events *ev, const struct history_event *e)
 {
     if (e->at < ev->from || e->at > ev->to || (ev->kind.n && !str_eq(ev->kind, str_c(names[e->kind].kind))))
         return false;
-    if ((ev->fingerprint.n && !is_of(e, ev->fingerprint)) || !is_last_word(ev, e) || (ev->failed && e->kind != HISTORY_REFUSED))
+    if ((ev->alert && ev->alert != labels_fingerprint(e->labels)) || (ev->receiver.n && !str_eq(ev->receiver, receiver_of(e))))
         return false;
-    return ev->filters.n == 0 || (ls.n && matchers_match(&ev->filters, ls));
+    if (ev->group && ev->group != listing_group_id(e->group, receiver_of(e)))
+        return false;
+    return is_last_word(ev, e) && (!ev->failed || e->kind == HISTORY_REFUSED);
+}
+
+/* A group has only some of its alerts' labels: it is judged by the matchers that name one of them. */
+static bool matches(const struct matchers *ms, const struct history_event *e, struct labels ls)
+{
+    size_t judged = 0;
+    for (size_t i = 0; ls.n && i < ms->n; i++) {
+        if (e->receiver.n && !labels_has(ls, ms->v[i].name))
+            continue;
+        if (!matchers_match(&(struct matchers){ .v = &ms->v[i], .n = 1 }, ls))
+            return false;
+        judged++;
+    }
+    return ms->n == 0 || judged > 0;
 }
 
 static void write_event(struct json_writer *w, const struct history_event *e, struct labels ls)
@@ -104,8 +132,14 @@ static void write_event(struct json_writer *w, const struct history_event *e, st
     jw_kv(w, STR("text"), buf_view(&text));
     jw_key(w, STR("ok"));
     jw_bool(w, e->kind != HISTORY_REFUSED);
-    if (e->receiver.n)
+    if (e->kind == HISTORY_REFUSED)
+        jw_kv(w, STR("error"), e->text);
+    if (e->receiver.n) {
         jw_kv(w, STR("receiver"), e->receiver);
+        buf_reset(&text);
+        fingerprint_write(&text, listing_group_id(e->group, receiver_of(e)));
+        jw_kv(w, STR("groupId"), buf_view(&text));
+    }
     if (e->group.n)
         jw_kv(w, STR("group"), e->group);
     if (e->node.n)
@@ -135,8 +169,10 @@ static void history_done(struct api_ask *q)
     jw_key(&w, STR("events"));
     jw_array(&w);
     for (int64_t n = 0; n < ev->limit && history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS; arena_reset(&a)) {
+        if (!passes(ev, &e))
+            continue;
         struct labels ls = event_labels(&a, &e);
-        if (!passes(ev, &e, ls))
+        if (!matches(&ev->filters, &e, ls))
             continue;
         write_event(&w, &e, ls);
         n++;
@@ -173,7 +209,7 @@ void api_get_events(struct api_call *c)
     struct str limit = http_param_get(&c->params, STR("limit"));
     struct err err = { 0 };
     ev->kind = http_param_get(&c->params, STR("kind"));
-    ev->fingerprint = http_param_get(&c->params, STR("fingerprint"));
+    ev->receiver = http_param_get(&c->params, STR("receiver"));
     ev->latest = api_param_bool(c, STR("latest"), false);
     ev->failed = api_param_bool(c, STR("failed"), false);
     ev->limit = LIMIT_DEFAULT;
@@ -182,6 +218,8 @@ void api_get_events(struct api_call *c)
         return;
     }
     if (!read_time(c, STR("from"), 0, &ev->from) || !read_time(c, STR("to"), INT64_MAX, &ev->to))
+        return;
+    if (!listing_param_id(c, STR("fingerprint"), &ev->alert) || !listing_param_id(c, STR("group"), &ev->group))
         return;
     if (!api_param_matchers(c, STR("filter"), &ev->filters, &err)) {
         api_answer_string(c, 400, err_text(&err));

@@ -14,6 +14,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "crypto/hash.h"
 #include "http/auth.h"
 
 #include <stdlib.h>
@@ -23,6 +24,7 @@
 #define ALERTS_MAX     5000
 #define BY_MAX         16
 #define WORDS_MAX      16
+#define SEVERITIES_MAX 16
 
 /* ---- groups ---- */
 
@@ -49,7 +51,7 @@ struct summary {
     struct str *by;
     size_t by_count;
     bool custom;
-    uint64_t wanted_group; /* 0: all */
+    uint64_t wanted_group, wanted_alert; /* 0: all */
     size_t limit;
     struct sum_group *groups;
     size_t groups_count;
@@ -98,7 +100,7 @@ static bool has_word(const struct alert *a, struct str word)
 
 static bool concerns(struct summary *s, const struct dispatch_alert_row *row)
 {
-    if (!listing_concerns(&s->l, row))
+    if ((s->wanted_alert && s->wanted_alert != row->alert->fp) || !listing_concerns(&s->l, row))
         return false;
     for (size_t i = 0; i < s->words_count; i++)
         if (!has_word(row->alert, s->words[i]))
@@ -150,7 +152,7 @@ static void groups_of_routes(struct summary *s, bool *seen)
                 continue;
             if (!g) {
                 g = new_group(s, &capacity);
-                g->id = str_hash(row->key, 0);
+                g->id = listing_group_id(row->key, row->route->receiver);
                 g->labels = row->labels;
                 g->receiver = row->route->receiver;
                 g->row = row;
@@ -316,6 +318,23 @@ static void write_alerts(struct summary *s, const struct sum_group *g, const cha
     jw_array_end(&s->l.json);
 }
 
+/* The values of `severity`: a group is as bad as its worst alert, which need not be among the examples. */
+static void write_severities(struct summary *s, const struct sum_group *g)
+{
+    struct map seen = { 0 };
+    jw_key(&s->l.json, STR("severities"));
+    jw_array(&s->l.json);
+    for (size_t i = 0; i < g->alerts_count && seen.count < SEVERITIES_MAX; i++) {
+        struct str value = alert_label_value(s->l.view->alerts[g->alerts[i]].alert, STR("severity"));
+        if (value.n && !map_get(&seen, value)) {
+            map_put(&seen, value, s);
+            jw_str(&s->l.json, value);
+        }
+    }
+    jw_array_end(&s->l.json);
+    map_deinit(&seen);
+}
+
 static void write_group(struct summary *s, const struct sum_group *g)
 {
     struct json_writer *w = &s->l.json;
@@ -335,6 +354,7 @@ static void write_group(struct summary *s, const struct sum_group *g)
     jw_key(w, STR("count"));
     jw_i64(w, (int64_t)g->alerts_count);
     write_states(w, "states", g->states);
+    write_severities(s, g);
     api_datetime_write(&text, since, 0);
     jw_kv(w, STR("since"), buf_view(&text));
     write_alerts(s, g, "examples", EXAMPLES);
@@ -419,6 +439,7 @@ static void answer_match(struct summary *s, struct api_call *c)
     begin(s, &body);
     jw_key(&s->l.json, STR("count"));
     jw_i64(&s->l.json, (int64_t)(s->totals[ACTIVE] + s->totals[INHIBITED] + s->totals[MUTED]));
+    write_states(&s->l.json, "states", s->totals);
     jw_key(&s->l.json, STR("already"));
     jw_i64(&s->l.json, (int64_t)(s->totals[SILENCED] + s->totals[ACKNOWLEDGED]));
     jw_key(&s->l.json, STR("groups"));
@@ -476,7 +497,7 @@ static void ask(struct api_call *c, struct summary *s, void (*done)(struct summa
         if (one.n)
             s->words[s->words_count++] = one;
     c->ask.state = s;
-    if (listing_begin(c, &s->l))
+    if (listing_param_id(c, STR("fingerprint"), &s->wanted_alert) && listing_begin(c, &s->l))
         api_ask(c, API_GROUPS, view_came);
 }
 
@@ -497,7 +518,22 @@ void api_get_summary(struct api_call *c)
     ask(c, s, answer_groups);
 }
 
-static bool parse_id(struct str text, uint64_t *id)
+uint64_t listing_group_id(struct str key, struct str receiver)
+{
+    return hash_xxh64(key) ^ hash_xxh64(receiver);
+}
+
+struct labels listing_filter_labels(struct listing *l)
+{
+    struct label *v = arena_alloc_array(l->arena, l->filters.n, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < l->filters.n; i++)
+        if (l->filters.v[i].op == MATCH_EQ)
+            v[n++] = (struct label){ l->filters.v[i].name, l->filters.v[i].value };
+    return labels_normalize(v, n);
+}
+
+bool listing_parse_id(struct str text, uint64_t *id)
 {
     *id = 0;
     for (size_t i = 0; i < text.n; i++) {
@@ -509,12 +545,21 @@ static bool parse_id(struct str text, uint64_t *id)
     return text.n > 0;
 }
 
+bool listing_param_id(struct api_call *c, struct str name, uint64_t *id)
+{
+    struct str text = http_param_get(&c->params, name);
+    if (listing_parse_id(text, id) || text.n == 0)
+        return true;
+    api_answer_string(c, 400, arena_printf(c->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
+    return false;
+}
+
 void api_get_group_alerts(struct api_call *c)
 {
     struct summary *s = ARENA_NEW(c->req->arena, struct summary);
     int64_t limit = ALERTS_DEFAULT;
     struct str text = http_param_get(&c->params, STR("limit"));
-    if (!parse_id(http_param_get(&c->params, STR("group")), &s->wanted_group)) {
+    if (!listing_parse_id(http_param_get(&c->params, STR("group")), &s->wanted_group)) {
         api_answer_string(c, 400, STR("group: the id of a group, as /api/v2/tocsin/groups has it"));
         return;
     }

@@ -1,135 +1,63 @@
 /* GET /api/v2/tocsin/why?filter=: the way of an alert from its labels to whoever was told, or to where it ended, in plain words. For
  * labels that no alert has: what the history knows of the last one, and the way that one would take now.
  *
- *     route -> group -> muting -> for each integration what was said, and by which replica (history; else the notification log)
+ *     route -> group -> muting -> for each integration what was said, and by which replica
  *
- * The groups are asked for first, then the silences, then, with the keys of what those groups would send, the history. */
-#include "api/events_int.h"
+ * That an alert's group was notified does not mean that the alert was: it may have come later, or been muted. So the notification log,
+ * which lists the alerts, decides who was told; the history adds the replica and the errors. Of an alert that is over only the history
+ * knows: what its groups were sent while it fired, and whether it was muted.
+ *
+ * The groups are asked for first, then the silences, then, with the ways of the alerts, the history. */
 #include "api/listing_int.h"
 #include "api/time_param.h"
 #include "model/duration.h"
 
-#define ALERTS_MAX       3
-#define INTEGRATIONS_MAX 32
+#define ALERTS_MAX   3
+#define WAYS_MAX     32   /* of one alert */
+#define SAME_SEND_MS 2000 /* an event and an entry of the notification log that are this close are of one notification */
 
-struct told { /* one integration of one group */
-    const struct dispatch_group_row *group;
-    struct nflog_receiver to;
+struct said { /* to one integration, by the history; at == 0: no such event */
     struct str name; /* "pager/webhook[0]" */
-    bool has_said;   /* the history has its last word */
-    struct history_event last;
+    struct history_event sent, refused;
+    struct history_event twin; /* just before `sent`, by another replica */
+};
+struct way {
+    struct api_way ask;
+    struct str key;    /* of the group */
+    struct str closed; /* the time interval that keeps the route quiet now, in words */
+    struct said *said; /* beside ask.logged */
 };
 struct subject {
     const struct dispatch_alert_row *row; /* NULL: no alert has the labels */
-    wall_ms over;                         /* then: when the last one that had them was resolved; 0: none is known */
+    wall_ms starts, began;                /* as its sender says; when it came here, which may be after it came to other replicas */
+    wall_ms over;                         /* of the last one that had them; 0: it fires, or none is known */
+    bool ran_out;
+    struct history_event was_muted;
     struct labels labels;
-    struct told told[INTEGRATIONS_MAX];
-    size_t told_count;
+    struct str muted; /* by silences and inhibitions now, in words */
+    struct way *ways;
+    size_t ways_count;
 };
 struct why {
     struct listing l;
     struct subject subjects[ALERTS_MAX];
-    size_t subjects_count;
+    size_t subjects_count, matching;
     struct silence_view *silences;
 };
 
-static void say_time(struct buf *b, struct wire_time t)
+static void say_time(struct buf *b, const char *before, wall_ms t)
 {
-    api_datetime_write(b, t, 0);
+    buf_c(b, before);
+    api_datetime_write(b, wire_time_from_ms(t), 0);
 }
 
-/* ---- who is meant ---- */
-
-static struct labels labels_of_matchers(struct arena *a, const struct matchers *ms)
+/* Moves the text into the request's arena. */
+static struct str keep(struct why *w, struct buf *text)
 {
-    struct label *v = arena_alloc_array(a, ms->n, sizeof *v);
-    size_t n = 0;
-    for (size_t i = 0; i < ms->n; i++)
-        if (ms->v[i].op == MATCH_EQ)
-            v[n++] = (struct label){ ms->v[i].name, ms->v[i].value };
-    return labels_normalize(v, n);
-}
-
-static void find_subjects(struct why *w)
-{
-    const struct dispatch_view *v = w->l.view;
-    for (size_t i = 0; i < v->alerts_count && w->subjects_count < ALERTS_MAX; i++)
-        if (listing_concerns(&w->l, &v->alerts[i]))
-            w->subjects[w->subjects_count++] = (struct subject){ .row = &v->alerts[i],
-                                                                 .labels = alert_labels(v->alerts[i].alert, w->l.arena) };
-    if (w->subjects_count == 0)
-        w->subjects[w->subjects_count++] = (struct subject){ .labels = labels_of_matchers(w->l.arena, &w->l.filters) };
-}
-
-static bool group_has(const struct dispatch_view *v, const struct dispatch_group_row *g, const struct dispatch_alert_row *row)
-{
-    for (size_t i = 0; i < g->alerts_count; i++)
-        if (&v->alerts[g->alerts[i]] == row)
-            return true;
-    return false;
-}
-
-static void find_told(struct why *w, struct subject *s)
-{
-    const struct dispatch_view *v = w->l.view;
-    for (size_t g = 0; s->row && g < v->groups_count; g++) {
-        const struct dispatch_group_row *group = &v->groups[g];
-        const struct notify_receiver *r = &v->receivers->v[group->route->receiver_index];
-        if (!group_has(v, group, s->row))
-            continue;
-        for (size_t i = 0; i < r->n && s->told_count < INTEGRATIONS_MAX; i++)
-            s->told[s->told_count++] = (struct told){
-                .group = group,
-                .to = { r->name, str_c(r->v[i].name), r->v[i].idx },
-                .name = arena_printf(w->l.arena, "%.*s/%s[%u]", STR_ARG(r->name), r->v[i].name, r->v[i].idx),
-            };
-    }
-}
-
-/* ---- the steps in words ---- */
-
-static void step(struct json_writer *w, const char *name, int ok, struct buf *text)
-{
-    jw_object(w);
-    jw_kv(w, STR("step"), str_c(name));
-    jw_key(w, STR("ok"));
-    if (ok < 0)
-        jw_null(w);
-    else
-        jw_bool(w, ok != 0);
-    jw_kv(w, STR("text"), buf_view(text));
-    jw_object_end(w);
-    buf_reset(text);
-}
-
-static void write_route(struct why *w, const struct subject *s, struct json_writer *out, struct buf *text)
-{
-    struct route_tree *tree = w->l.view->routes;
-    uint32_t *routes = arena_alloc_array(w->l.arena, route_tree_count(tree), sizeof *routes);
-    size_t n = route_tree_match(tree, s->labels, routes, route_tree_count(tree));
-    for (size_t i = 0; i < n; i++) {
-        const struct route *r = route_tree_at(tree, routes[i]);
-        buf_printf(text, "%s%.*s -> %.*s", i ? "; and " : "", STR_ARG(r->key), STR_ARG(r->receiver));
-        if (r->parent)
-            buf_printf(text, " (would else be %.*s)", STR_ARG(r->parent->receiver));
-    }
-    step(out, "route", 1, text);
-}
-
-static void write_groups(struct why *w, const struct subject *s, struct json_writer *out, struct buf *text)
-{
-    const struct dispatch_view *v = w->l.view;
-    for (size_t g = 0; g < v->groups_count; g++) {
-        const struct dispatch_group_row *row = &v->groups[g];
-        if (!group_has(v, row, s->row))
-            continue;
-        labels_write(text, row->labels);
-        buf_printf(text, ", %zu alert%s; looked at every ", row->alerts_count, row->alerts_count == 1 ? "" : "s");
-        duration_write(text, row->route->group_interval_ms);
-        buf_str(text, STR(", repeated after "));
-        duration_write(text, row->route->repeat_interval_ms);
-        step(out, "group", 1, text);
-    }
+    struct str kept = arena_str(w->l.arena, buf_view(text));
+    buf_deinit(text);
+    *text = (struct buf){ 0 };
+    return kept;
 }
 
 static const struct dispatch_alert_row *row_of(const struct dispatch_view *v, fingerprint fp)
@@ -140,235 +68,390 @@ static const struct dispatch_alert_row *row_of(const struct dispatch_view *v, fi
     return NULL;
 }
 
+/* ---- what mutes it ---- */
+
 static void write_silence(struct buf *text, const struct silence *s)
 {
     buf_printf(text, "%s%s %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "", silence_is_ack(s) ? "acknowledgement" : "silence",
                STR_ARG(s->id), STR_ARG(s->created_by), STR_ARG(s->comment));
     if (silence_is_ack(s))
-        buf_str(text, STR("it is resolved"));
+        buf_c(text, "it is resolved");
     else
-        say_time(text, s->ends_at);
+        say_time(text, "", wire_time_to_ms(s->ends_at));
 }
 
-/* What mutes it now, in words; empty: nothing. */
-static void muting(struct why *w, const struct subject *s, struct buf *text)
+static bool would_inhibit(const struct inhibit_rule *r, struct labels source, struct labels target)
 {
-    const struct dispatch_view *v = w->l.view;
+    for (size_t i = 0; i < r->equal_count; i++)
+        if (!str_eq(labels_get(source, r->equal[i]), labels_get(target, r->equal[i])))
+            return false;
+    return matchers_match(&r->source, source) && !(matchers_match(&r->source, target) && matchers_match(&r->target, source));
+}
+
+/* The inhibitor knows only of alerts that are there. */
+static const struct dispatch_alert_row *source_for(struct why *w, struct labels target)
+{
+    const struct config *config = w->l.receivers.config;
+    for (size_t r = 0; config && r < config->inhibit_rules_count; r++) {
+        struct inhibit_rule rule = inhibit_rule_of(&config->inhibit_rules[r]);
+        if (!matchers_match(&rule.target, target))
+            continue;
+        for (size_t i = 0; i < w->l.view->alerts_count; i++) {
+            const struct dispatch_alert_row *row = &w->l.view->alerts[i];
+            arena_reset(&w->l.labels);
+            if (wire_time_cmp(row->ends_at, w->l.now) > 0 && would_inhibit(&rule, alert_labels(row->alert, &w->l.labels), target))
+                return row;
+        }
+    }
+    return NULL;
+}
+
+static struct str muting(struct why *w, const struct subject *s)
+{
+    struct buf text = { 0 };
     for (size_t i = 0; i < w->silences->n; i++)
         if (silence_state_at(w->silences->v[i], w->l.now) == SILENCE_ACTIVE && silence_matches(w->silences->v[i], s->labels))
-            write_silence(text, w->silences->v[i]);
-    if (!s->row)
-        return;
-    if (s->row->inhibited) {
-        const struct dispatch_alert_row *source = row_of(v, s->row->inhibited_by);
-        buf_printf(text, "%san inhibition rule, because ", text->n ? ", " : "");
-        if (source)
-            labels_write(text, alert_labels(source->alert, w->l.arena));
-        else
-            fingerprint_write(text, s->row->inhibited_by);
-        buf_str(text, STR(" fires"));
+            write_silence(&text, w->silences->v[i]);
+    bool inhibited = s->row && s->row->inhibited;
+    const struct dispatch_alert_row *source = inhibited ? row_of(w->l.view, s->row->inhibited_by) : s->row ? NULL : source_for(w, s->labels);
+    if (inhibited || source)
+        buf_printf(&text, "%san inhibition rule", text.n ? ", " : "");
+    if (source) {
+        buf_c(&text, ", because ");
+        labels_write(&text, alert_labels(source->alert, w->l.arena));
+        buf_c(&text, " fires");
     }
-    for (size_t i = 0; i < s->told_count; i++)
-        for (size_t k = 0; (i == 0 || s->told[i].group != s->told[i - 1].group) && k < s->told[i].group->muted_by_count; k++)
-            buf_printf(text, "%sthe time interval %.*s", text->n ? ", " : "", STR_ARG(s->told[i].group->muted_by[k]));
+    return keep(w, &text);
 }
 
-static struct str key_of(struct arena *a, const struct told *t)
+static const struct notify_window *window_at(const struct notify_window *windows, size_t n, struct wire_time t)
 {
+    for (size_t i = 0; i < n; i++)
+        for (size_t k = 0; k < windows[i].n; k++)
+            if (time_interval_contains(&windows[i].v[k], t.s))
+                return &windows[i];
+    return NULL;
+}
+
+static struct str closing(struct why *w, const struct route *r)
+{
+    struct buf text = { 0 };
+    const struct notify_window *mute = window_at(r->mute, r->mute_count, w->l.now);
+    if (mute)
+        buf_printf(&text, "muted during the time interval %.*s", STR_ARG(mute->name));
+    else if (!window_at(r->active, r->active_count, w->l.now))
+        for (size_t i = 0; i < r->active_count; i++)
+            buf_printf(&text, "%s%.*s", i ? " or " : "active only during the time interval ", STR_ARG(r->active[i].name));
+    return keep(w, &text);
+}
+
+/* ---- who is meant, and where it goes ---- */
+
+static void find_subjects(struct why *w)
+{
+    const struct dispatch_view *v = w->l.view;
+    for (size_t i = 0; i < v->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &v->alerts[i];
+        if (listing_concerns(&w->l, row) && w->matching++ < ALERTS_MAX)
+            w->subjects[w->subjects_count++] = (struct subject){ .row = row, .labels = alert_labels(row->alert, w->l.arena) };
+    }
+    if (w->subjects_count == 0)
+        w->subjects[w->subjects_count++] = (struct subject){ .labels = listing_filter_labels(&w->l) };
+}
+
+static void way_init(struct why *w, struct way *way, const struct route *route, struct labels ls)
+{
+    const struct notify_receiver *r = &w->l.view->receivers->v[route->receiver_index];
+    struct arena *a = w->l.arena;
     struct buf key = { 0 };
-    nflog_key_write(&key, t->group->key, &t->to);
-    struct str text = arena_str(a, buf_view(&key));
-    buf_deinit(&key);
-    return text;
+    way->ask = (struct api_way){ .alert = labels_nflog_hash(ls), .route = route, .group = route_group_labels(a, route, ls),
+                                 .logged = arena_alloc_array(a, r->n, sizeof(struct api_logged)), .logged_count = r->n };
+    route_group_key_write(&key, route, way->ask.group);
+    way->key = keep(w, &key);
+    way->closed = closing(w, route);
+    way->said = arena_alloc_array(a, r->n, sizeof *way->said);
+    for (size_t i = 0; i < r->n; i++) {
+        nflog_key_write(&key, way->key, &(struct nflog_receiver){ r->name, str_c(r->v[i].name), r->v[i].idx });
+        way->ask.logged[i].key = keep(w, &key);
+        way->said[i].name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name), r->v[i].name, r->v[i].idx);
+    }
 }
 
-static bool refused(const struct told *t)
+static void find_ways(struct why *w, struct subject *s)
 {
-    return t->has_said && t->last.kind == HISTORY_REFUSED;
+    const struct route_tree *tree = w->l.view->routes;
+    uint32_t *routes = arena_alloc_array(w->l.arena, route_tree_count(tree), sizeof *routes);
+    size_t n = route_tree_match(tree, s->labels, routes, route_tree_count(tree));
+    s->ways_count = n < WAYS_MAX ? n : WAYS_MAX;
+    s->ways = arena_alloc_array(w->l.arena, s->ways_count, sizeof *s->ways);
+    for (size_t i = 0; i < s->ways_count; i++)
+        way_init(w, &s->ways[i], route_tree_at(tree, routes[i]), s->labels);
 }
 
-static void write_told(const struct told *t, struct wire_time logged, struct json_writer *out, struct buf *text)
+/* ---- the history ---- */
+
+static struct history_event kept_event(struct why *w, const struct history_event *e)
 {
-    buf_printf(text, "%.*s: ", STR_ARG(t->name));
-    if (refused(t)) {
-        buf_printf(text, "%.*s, last tried ", STR_ARG(t->last.text));
-        say_time(text, wire_time_from_ms(t->last.at));
-        buf_printf(text, "%s%.*s", t->last.node.n ? " by " : "", STR_ARG(t->last.node));
-        step(out, "sent", 0, text);
-        return;
-    }
-    if (t->has_said) {
-        buf_printf(text, "told of %llu alert%s ", (unsigned long long)t->last.count, t->last.count == 1 ? "" : "s");
-        say_time(text, wire_time_from_ms(t->last.at));
-        buf_printf(text, "%s%.*s", t->last.node.n ? " by " : "", STR_ARG(t->last.node));
-    } else if (logged.s) {
-        buf_str(text, STR("told by another replica "));
-        say_time(text, logged);
-    } else {
-        buf_str(text, STR("not told yet"));
-    }
-    step(out, "sent", t->has_said || logged.s ? 1 : -1, text);
+    return (struct history_event){ .at = e->at, .count = e->count, .text = arena_str(w->l.arena, e->text), .node = arena_str(w->l.arena, e->node) };
 }
 
-static void answer_of_the_past(struct why *w, const struct subject *s, struct buf *text)
+/* Events come newest first. */
+static void hear(struct why *w, struct way *way, const struct history_event *e)
 {
-    struct buf muted = { 0 };
-    if (s->over) {
-        buf_str(text, STR("It was resolved "));
-        say_time(text, wire_time_from_ms(s->over));
-        for (size_t i = 0; i < s->told_count; i++)
-            buf_printf(text, "%s%.*s%s", i ? ", " : "; ", STR_ARG(s->told[i].name), refused(&s->told[i]) ? " was not reached" : " was told");
-        buf_str(text, s->told_count ? STR(".") : STR("; nobody was told."));
-    } else {
-        buf_str(text, STR("No such alert fires; this is the way that one would take."));
+    for (size_t i = 0; i < way->ask.logged_count; i++) {
+        struct said *t = &way->said[i];
+        if (!str_eq(t->name, e->receiver))
+            continue;
+        struct history_event *last = e->kind == HISTORY_SENT ? &t->sent : &t->refused;
+        if (!last->at)
+            *last = kept_event(w, e);
+        else if (e->kind == HISTORY_SENT && !t->twin.at && !str_eq(e->node, last->node) && e->count == last->count &&
+                 last->at - e->at < way->ask.route->group_interval_ms)
+            t->twin = kept_event(w, e);
     }
-    muting(w, s, &muted);
-    if (muted.n)
-        buf_printf(text, " One that came now would be muted by %.*s.", STR_ARG(buf_view(&muted)));
-    buf_deinit(&muted);
 }
 
-/* One sentence: what a person who was woken, or was not, wants to know first. */
-static void answer_in_a_sentence(struct why *w, const struct subject *s, const struct wire_time *logged, struct buf *text)
+static void read_history(struct why *w, struct history_view *history)
 {
-    struct buf muted = { 0 };
-    size_t told = 0, failed = 0;
-    if (!s->row) {
-        answer_of_the_past(w, s, text);
-        return;
-    }
-    muting(w, s, &muted);
-    for (size_t i = 0; i < s->told_count; i++) {
-        failed += refused(&s->told[i]);
-        told += !refused(&s->told[i]) && (s->told[i].has_said || logged[i].s);
-    }
-    if (muted.n)
-        buf_printf(text, "Nobody is told: it is muted by %.*s.", STR_ARG(buf_view(&muted)));
-    else if (s->told_count == 0)
-        buf_str(text, STR("Nobody is told: its receiver has no integration."));
-    else if (failed)
-        for (size_t i = 0; i < s->told_count; i++) {
-            if (refused(&s->told[i]))
-                buf_printf(text, "%s%.*s was not reached: %.*s.", text->n ? " " : "", STR_ARG(s->told[i].name),
-                           STR_ARG(s->told[i].last.text));
+    struct history_event e;
+    for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
+        for (struct subject *s = w->subjects; s < w->subjects + w->subjects_count; s++) {
+            if (e.kind == HISTORY_FIRING && !s->began && labels_eq(e.labels, s->labels)) {
+                s->began = e.at;
+                s->starts = history_happened_at(&e);
+            }
+            if (e.kind == HISTORY_MUTED && !s->began && labels_eq(e.labels, s->labels))
+                s->was_muted = kept_event(w, &e);
+            for (size_t i = 0; (s->row || e.at <= s->over) && i < s->ways_count; i++)
+                if (str_eq(s->ways[i].key, e.group))
+                    hear(w, &s->ways[i], &e);
         }
-    else if (told)
-        buf_printf(text, "%.*s was told%s.", STR_ARG(s->told[0].name), told > 1 ? ", and others" : "");
-    else
-        buf_str(text, STR("Nobody was told yet: its group waits for its time."));
-    buf_deinit(&muted);
 }
 
-static void write_subject(struct why *w, const struct subject *s, const struct wire_time *logged, struct json_writer *out)
+/* The last alert that had the labels and is over. That one ran out is in the history only after the next flush of its group. */
+static void find_in_history(struct why *w, struct history_view *history)
+{
+    struct history_event e;
+    struct subject *s = &w->subjects[0];
+    for (; !s->over && history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels)) {
+        if (!e.labels.n || !matchers_match(&w->l.filters, e.labels))
+            continue;
+        const struct dispatch_alert_row *row = row_of(w->l.view, labels_fingerprint(e.labels));
+        s->ran_out = e.kind != HISTORY_RESOLVED || e.text.n;
+        s->over = e.kind == HISTORY_RESOLVED ? history_happened_at(&e) : wire_time_to_ms(row ? row->ends_at : w->l.now);
+        s->labels = labels_copy(w->l.arena, e.labels);
+    }
+}
+
+/* ---- the verdict ---- */
+
+enum fate {
+    NOT_TOLD,
+    TOLD,
+    GROUP_TOLD, /* of an alert that is over, and was muted for a time or came late: whether it was part of that is not known */
+    NOT_REACHED,
+};
+
+static enum fate fate_of(const struct subject *s, const struct way *way, size_t i)
+{
+    const struct said *t = &way->said[i];
+    const struct api_logged *logged = &way->ask.logged[i];
+    bool refused = t->refused.at && t->refused.at >= s->starts;
+    if (s->row)
+        return refused && t->refused.at > logged->at ? NOT_REACHED : logged->has_alert ? TOLD : NOT_TOLD;
+    if (logged->has_alert && logged->at >= s->starts)
+        return TOLD;
+    if (t->sent.at && t->sent.at >= s->starts)
+        return s->was_muted.at || t->sent.at < s->began ? GROUP_TOLD : TOLD;
+    return refused ? NOT_REACHED : NOT_TOLD;
+}
+
+/* A sentence for each integration that has this fate; returns how many. */
+static size_t say_fates(const struct subject *s, enum fate fate, const char *words, struct buf *text)
+{
+    size_t n = 0;
+    for (const struct way *way = s->ways; way < s->ways + s->ways_count; way++)
+        for (size_t i = 0; i < way->ask.logged_count; i++) {
+            if (fate_of(s, way, i) != fate)
+                continue;
+            struct str error = fate == NOT_REACHED ? way->said[i].refused.text : STR("");
+            buf_printf(text, "%.*s %s%.*s. ", STR_ARG(way->said[i].name), words, STR_ARG(error));
+            n++;
+        }
+    return n;
+}
+
+static size_t say_attempts(const struct subject *s, struct buf *text)
+{
+    size_t failed = say_fates(s, NOT_REACHED, "was not reached: ", text);
+    return failed + say_fates(s, TOLD, "was told", text);
+}
+
+static void say_what_holds_back(struct why *w, const struct subject *s, const struct way *way, struct buf *text)
+{
+    struct str receiver = way->ask.route->receiver;
+    bool waits = false;
+    for (size_t i = 0; i < way->ask.logged_count; i++)
+        waits |= s->row && fate_of(s, way, i) == NOT_TOLD;
+    if (way->ask.logged_count == 0) {
+        buf_printf(text, "The receiver %.*s has no integration. ", STR_ARG(receiver));
+    } else if (way->closed.n) {
+        buf_printf(text, "The route to %.*s is %.*s. ", STR_ARG(receiver), STR_ARG(way->closed));
+    } else if (waits && way->ask.next_flush <= wire_time_to_ms(w->l.now)) {
+        buf_printf(text, "Its group for %.*s is due, and waits for the cluster or for the receiver's answer. ", STR_ARG(receiver));
+    } else if (waits) {
+        buf_printf(text, "Its group for %.*s waits for its time", STR_ARG(receiver));
+        say_time(text, ", ", way->ask.next_flush);
+        buf_c(text, ". ");
+    }
+}
+
+static void say_the_past(const struct subject *s, struct buf *text)
+{
+    say_time(text, "It was resolved ", s->over);
+    buf_c(text, s->ran_out ? ", because no sender repeated it. " : ". ");
+    if (s->was_muted.at)
+        buf_printf(text, "It was muted %.*s. ", STR_ARG(s->was_muted.text));
+    size_t said = say_attempts(s, text);
+    if (said + say_fates(s, GROUP_TOLD, "heard of its group, perhaps without it", text) == 0)
+        buf_c(text, "Nobody was told while it fired. ");
+}
+
+/* What a person who was woken, or was not, wants to know first. Every sentence ends with a blank. */
+static void say_answer(struct why *w, const struct subject *s, struct buf *text)
+{
+    if (s->row && s->muted.n) {
+        buf_printf(text, "Nobody is told: it is muted by %.*s. ", STR_ARG(s->muted));
+        say_fates(s, TOLD, "was told before", text);
+        return;
+    }
+    if (s->over)
+        say_the_past(s, text);
+    else if (!s->row)
+        buf_c(text, "No such alert fires; this is the way that one would take. ");
+    else if (say_attempts(s, text) == 0)
+        buf_c(text, "Nobody was told. ");
+    if (s->muted.n)
+        buf_printf(text, "One that came now would be muted by %.*s. ", STR_ARG(s->muted));
+    for (size_t i = 0; i < s->ways_count; i++)
+        say_what_holds_back(w, s, &s->ways[i], text);
+}
+
+/* ---- the steps in words ---- */
+
+enum outcome { STOPS, PASSES, OPEN };
+
+static void step(struct json_writer *w, const char *name, enum outcome outcome, struct buf *text)
+{
+    jw_object(w);
+    jw_kv(w, STR("step"), str_c(name));
+    jw_key(w, STR("ok"));
+    if (outcome == OPEN)
+        jw_null(w);
+    else
+        jw_bool(w, outcome == PASSES);
+    jw_kv(w, STR("text"), buf_view(text));
+    jw_object_end(w);
+    buf_reset(text);
+}
+
+static void say_event(struct buf *text, const char *before, const struct history_event *e)
+{
+    say_time(text, before, e->at);
+    if (e->node.n)
+        buf_printf(text, " by %.*s", STR_ARG(e->node));
+}
+
+static void write_told(const struct subject *s, const struct way *way, size_t i, struct json_writer *out, struct buf *text)
+{
+    const struct said *t = &way->said[i];
+    const struct api_logged *logged = &way->ask.logged[i];
+    enum fate fate = fate_of(s, way, i);
+    buf_printf(text, "%.*s: ", STR_ARG(t->name));
+    if (fate == NOT_REACHED) {
+        buf_str(text, t->refused.text);
+        say_event(text, ", last tried ", &t->refused);
+        if (logged->has_alert)
+            say_time(text, "; told before, ", logged->at);
+    } else if (fate == NOT_TOLD && s->row && t->sent.at) {
+        say_event(text, "it was not in the last notification of its group, ", &t->sent);
+    } else if (fate == NOT_TOLD) {
+        buf_c(text, s->row ? "not told yet" : "not told");
+    } else if (t->sent.at && t->sent.at >= (s->row ? logged->at - SAME_SEND_MS : s->starts)) {
+        buf_printf(text, "told of %llu alert%s", (unsigned long long)t->sent.count, t->sent.count == 1 ? "" : "s");
+        say_event(text, " ", &t->sent);
+    } else {
+        say_time(text, "told, as the notification log says, ", logged->at);
+    }
+    step(out, "sent", fate == TOLD ? PASSES : fate == NOT_REACHED ? STOPS : OPEN, text);
+    if (fate == TOLD && t->twin.at) {
+        buf_str(text, t->name);
+        say_event(text, ": also told ", &t->twin);
+        buf_c(text, "; replicas that do not hear each other in time both send");
+        step(out, "twice", OPEN, text);
+    }
+}
+
+static void write_way(struct why *w, const struct subject *s, const struct way *way, struct json_writer *out, struct buf *text)
+{
+    const struct route *r = way->ask.route;
+    buf_printf(text, "%.*s -> %.*s", STR_ARG(r->key), STR_ARG(r->receiver));
+    if (r->parent && !str_eq(r->parent->receiver, r->receiver))
+        buf_printf(text, " (the route above it has %.*s)", STR_ARG(r->parent->receiver));
+    if (way->closed.n)
+        buf_printf(text, "; %.*s", STR_ARG(way->closed));
+    if (way->ask.logged_count == 0)
+        buf_c(text, "; the receiver has no integration");
+    step(out, "route", way->closed.n || way->ask.logged_count == 0 ? STOPS : PASSES, text);
+    labels_write(text, way->ask.group);
+    buf_c(text, "; waits ");
+    duration_write(text, r->group_wait_ms);
+    buf_c(text, ", looked at every ");
+    duration_write(text, r->group_interval_ms);
+    buf_c(text, ", repeated after ");
+    duration_write(text, r->repeat_interval_ms);
+    if (s->row && way->ask.next_flush)
+        say_time(text, way->ask.next_flush > wire_time_to_ms(w->l.now) ? "; next look " : "; due since ", way->ask.next_flush);
+    step(out, "group", PASSES, text);
+    for (size_t i = 0; (s->row || s->over) && i < way->ask.logged_count; i++)
+        write_told(s, way, i, out, text);
+}
+
+static void write_subject(struct why *w, const struct subject *s, struct json_writer *out)
 {
     struct buf text = { 0 };
     jw_object(out);
-    answer_in_a_sentence(w, s, logged, &text);
-    jw_kv(out, STR("answer"), buf_view(&text));
+    say_answer(w, s, &text);
+    jw_kv(out, STR("answer"), str_trim(buf_view(&text)));
     buf_reset(&text);
     jw_key(out, STR("labels"));
     labels_write_json(out, s->labels);
     jw_key(out, STR("steps"));
     jw_array(out);
     if (s->row) {
-        buf_str(&text, STR("since "));
-        say_time(&text, s->row->alert->starts_at);
-        buf_str(&text, STR(", last heard of "));
-        say_time(&text, s->row->updated_at);
-        step(out, "fires", 1, &text);
+        say_time(&text, "since ", wire_time_to_ms(s->row->alert->starts_at));
+        say_time(&text, ", last heard of ", wire_time_to_ms(s->row->updated_at));
+        step(out, "fires", PASSES, &text);
+    } else if (s->over && s->began) {
+        say_time(&text, "from ", s->starts);
+        say_time(&text, " until ", s->over);
+        step(out, "fired", PASSES, &text);
     }
-    write_route(w, s, out, &text);
-    write_groups(w, s, out, &text);
-    muting(w, s, &text);
-    bool muted = text.n > 0;
-    if (!muted)
-        buf_str(&text, STR("nothing"));
-    step(out, "muted by", !muted, &text);
-    for (size_t i = 0; i < s->told_count; i++)
-        write_told(&s->told[i], s->row ? logged[i] : (struct wire_time){ 0 }, out, &text);
+    buf_str(&text, s->muted.n ? s->muted : STR("no silence and no inhibition"));
+    if (s->was_muted.at && !s->muted.n) {
+        say_time(&text, " now; it was left out ", s->was_muted.at);
+        buf_printf(&text, " %.*s", STR_ARG(s->was_muted.text));
+    }
+    step(out, "muted by", s->muted.n ? STOPS : PASSES, &text);
+    for (size_t i = 0; i < s->ways_count; i++)
+        write_way(w, s, &s->ways[i], out, &text);
+    if (w->matching > ALERTS_MAX && s == &w->subjects[ALERTS_MAX - 1]) {
+        buf_printf(&text, "%zu alerts match, and these are %d of them: name more labels", w->matching, ALERTS_MAX);
+        step(out, "more", OPEN, &text);
+    }
     jw_array_end(out);
     jw_object_end(out);
     buf_deinit(&text);
-}
-
-/* ---- the history ---- */
-
-static void remember(struct why *w, struct told *t, const struct history_event *e)
-{
-    t->has_said = true;
-    t->last = *e;
-    t->last.text = arena_str(w->l.arena, e->text);
-    t->last.node = arena_str(w->l.arena, e->node);
-}
-
-/* The last word about each integration of its groups. Returns how many got theirs. */
-static size_t hear_of_groups(struct why *w, struct subject *s, const struct history_event *e)
-{
-    size_t heard = 0;
-    for (size_t i = 0; i < s->told_count; i++) {
-        struct told *t = &s->told[i];
-        if (t->has_said || !str_eq(t->name, e->receiver) || !str_eq(t->group->key, e->group))
-            continue;
-        remember(w, t, e);
-        heard++;
-    }
-    return heard;
-}
-
-static bool is_part(struct labels part, struct labels all)
-{
-    for (size_t i = 0; i < part.n; i++)
-        if (!str_eq(labels_get(all, part.v[i].name), part.v[i].value))
-            return false;
-    return true;
-}
-
-/* The same of an alert that is over: its groups are gone, but their labels are in what was said. Returns 1 where it began. */
-static size_t hear_of_the_past(struct why *w, struct subject *s, struct arena *a, const struct history_event *e)
-{
-    if (e->kind == HISTORY_FIRING && e->at <= s->over && labels_eq(e->labels, s->labels))
-        return 1;
-    for (size_t i = 0; i < s->told_count; i++)
-        if (str_eq(s->told[i].name, e->receiver))
-            return 0;
-    if (!e->receiver.n || s->told_count == INTEGRATIONS_MAX || !is_part(event_labels(a, e), s->labels))
-        return 0;
-    struct told *t = &s->told[s->told_count++];
-    *t = (struct told){ .name = arena_str(w->l.arena, e->receiver) };
-    remember(w, t, e);
-    return 0;
-}
-
-static void read_history(struct why *w, struct history_view *history)
-{
-    struct arena a;
-    struct history_event e;
-    size_t open = 0;
-    arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t s = 0; s < w->subjects_count; s++)
-        open += w->subjects[s].row ? w->subjects[s].told_count : w->subjects[s].over != 0;
-    while (open && history_view_next(history, &a, &e)) {
-        for (size_t s = 0; s < w->subjects_count; s++)
-            open -= w->subjects[s].row ? hear_of_groups(w, &w->subjects[s], &e) : hear_of_the_past(w, &w->subjects[s], &a, &e);
-        arena_reset(&a);
-    }
-    arena_deinit(&a);
-}
-
-/* The last alert that had the labels and is over. */
-static void find_in_history(struct why *w, struct history_view *history)
-{
-    struct arena a;
-    struct history_event e;
-    struct subject *s = &w->subjects[0];
-    arena_init(&a, ARENA_NO_LIMIT);
-    for (; !s->over && history_view_next(history, &a, &e); arena_reset(&a)) {
-        if (e.kind != HISTORY_RESOLVED || !matchers_match(&w->l.filters, e.labels))
-            continue;
-        s->over = e.at;
-        s->labels = labels_copy(w->l.arena, e.labels);
-    }
-    arena_deinit(&a);
 }
 
 /* ---- requests ---- */
@@ -401,16 +484,26 @@ static void history_done(struct api_ask *q)
     history_view_free(q->history);
     json_writer_init(&out, &body);
     jw_array(&out);
-    const struct wire_time *logged = q->told;
-    for (size_t i = 0; i < w->subjects_count; i++) {
-        write_subject(w, &w->subjects[i], logged, &out);
-        logged += w->subjects[i].row ? w->subjects[i].told_count : 0;
-    }
+    for (size_t i = 0; i < w->subjects_count; i++)
+        write_subject(w, &w->subjects[i], &out);
     jw_array_end(&out);
     buf_byte(&body, '\n');
     why_end(w);
     api_answer_json(c, 200, buf_view(&body));
     buf_deinit(&body);
+}
+
+static void ask_of_ways(struct api_ask *q)
+{
+    struct why *w = q->state;
+    q->ways = arena_alloc_array(w->l.arena, ALERTS_MAX * WAYS_MAX, sizeof(struct api_way *));
+    for (struct subject *s = w->subjects; s < w->subjects + w->subjects_count; s++) {
+        s->muted = muting(w, s);
+        find_ways(w, s);
+        for (size_t i = 0; i < s->ways_count; i++)
+            q->ways[q->ways_count++] = &s->ways[i].ask;
+    }
+    api_ask(q->user, API_HISTORY, history_done);
 }
 
 static void past_done(struct api_ask *q)
@@ -419,7 +512,7 @@ static void past_done(struct api_ask *q)
         return;
     find_in_history(q->state, q->history);
     history_view_free(q->history);
-    api_ask(q->user, API_HISTORY, history_done);
+    ask_of_ways(q);
 }
 
 static void silences_done(struct api_ask *q)
@@ -428,7 +521,10 @@ static void silences_done(struct api_ask *q)
     if (!answered_ok(q))
         return;
     w->silences = q->silences;
-    api_ask(q->user, API_HISTORY, w->subjects[0].row ? history_done : past_done);
+    if (w->subjects[0].row)
+        ask_of_ways(q);
+    else
+        api_ask(q->user, API_HISTORY, past_done);
 }
 
 static void groups_done(struct api_ask *q)
@@ -445,15 +541,6 @@ static void groups_done(struct api_ask *q)
     w->l.view = q->view;
     w->l.now = q->now;
     find_subjects(w);
-    struct str *keys = arena_alloc_array(c->req->arena, ALERTS_MAX * INTEGRATIONS_MAX, sizeof *keys);
-    size_t n = 0;
-    for (size_t s = 0; s < w->subjects_count; s++) {
-        find_told(w, &w->subjects[s]);
-        for (size_t i = 0; i < w->subjects[s].told_count; i++)
-            keys[n++] = key_of(c->req->arena, &w->subjects[s].told[i]);
-    }
-    q->keys = keys;
-    q->keys_count = n;
     api_ask(c, API_SILENCES, silences_done);
 }
 

@@ -1,6 +1,21 @@
 /* alert why: the server's account of an alert's way, for people. */
 #include "ctl/alerts_int.h"
 
+#include "base/utf8.h"
+
+/* Labels, comments and the answers of receivers are strangers' texts: none may steer the terminal, or forge a line. */
+static void print_line(struct ctl *c, struct str text)
+{
+    for (size_t size; text.n; text = str_from(text, size)) {
+        rune r = utf8_decode(text, &size);
+        if (rune_is_printable(r))
+            utf8_append(&c->out, r);
+        else
+            buf_printf(&c->out, "\\u%04x", (unsigned)r);
+    }
+    buf_byte(&c->out, '\n');
+}
+
 static bool print_step(struct ctl *c, struct json_reader *r)
 {
     struct str key, name = STR_EMPTY, text = STR_EMPTY;
@@ -15,7 +30,8 @@ static bool print_step(struct ctl *c, struct json_reader *r)
         if (!read)
             return false;
     }
-    buf_printf(&c->out, "  %s %-9.*s %.*s\n", !known ? "." : ok ? "+" : "x", STR_ARG(name), STR_ARG(text));
+    buf_printf(&c->out, "  %s %-9.*s ", !known ? "." : ok ? "+" : "x", STR_ARG(name));
+    print_line(c, text);
     return !r->failed;
 }
 
@@ -29,11 +45,12 @@ static bool print_account(struct ctl *c, struct json_reader *r)
         if (str_eq(key, STR("answer"))) {
             if (!jr_str(r, &answer))
                 return false;
-            buf_printf(&c->out, "%.*s\n", STR_ARG(answer));
+            print_line(c, answer);
         } else if (str_eq(key, STR("labels"))) {
             if (!alerts_read_labels(c, r, &labels))
                 return false;
-            buf_printf(&c->out, "  %.*s\n", STR_ARG(alerts_map_text(c, labels)));
+            buf_c(&c->out, "  ");
+            print_line(c, alerts_map_text(c, labels));
         } else if (str_eq(key, STR("steps")) && jr_array(r)) {
             while (jr_element(r))
                 if (!print_step(c, r))

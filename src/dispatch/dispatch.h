@@ -26,6 +26,7 @@
 #include "alert/record.h"
 #include "alert/store.h"
 #include "dispatch/route.h"
+#include "history/history.h"
 #include "inhibit/inhibit.h"
 #include "nflog/nflog.h"
 #include "notify/pipeline.h"
@@ -121,6 +122,11 @@ mono_ms dispatch_next_turn(const struct dispatch *d);
 /* All stored alerts are routed: the groups are as the configuration says (GET /alerts/groups waits for the first). */
 bool dispatch_loaded(const struct dispatch *d);
 size_t dispatch_groups_count(const struct dispatch *d);
+/* When the group of these labels at a route is flushed next; in the past while it is due or being flushed.
+ * MONO_NEVER: there is none, or the route is of an older tree. */
+mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fingerprint group_labels);
+/* From now on, what only a flush finds out about an alert is added there: that it is muted, or has run out. Borrowed; NULL: nowhere. */
+void dispatch_set_history(struct dispatch *d, struct history *h);
 
 /* ---- Restart ---- */
 

@@ -62,6 +62,7 @@ struct dispatch {
     struct silence_store *silences;
     struct nflog *log;
     struct silencer *silencer;
+    struct history *history; /* NULL: none */
     struct notifier *notifier;
     struct rng rng;
 
@@ -139,5 +140,8 @@ struct route_memo *dispatch_group_memo(const struct dispatch *d, const struct al
 
 struct view_pool *dispatch_view_pool_new(void);
 void dispatch_view_pool_release(struct view_pool *p);
+
+/* findings.c: the alerts of a flush of this group that has ended. */
+void dispatch_tell_findings(struct dispatch *d, const struct group *g, const struct notify_alert *alerts, size_t n);
 
 #endif

@@ -315,6 +315,14 @@ struct group *dispatch_group_pop_due(struct dispatch *d)
     return g;
 }
 
+mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fingerprint group_labels)
+{
+    if (d->phase != PHASE_RUNNING || r->index >= route_tree_count(d->config.routes) || route_tree_at(d->config.routes, r->index) != r)
+        return MONO_NEVER;
+    const struct group *g = map64_get(&d->by_route[r->index], group_labels);
+    return !g ? MONO_NEVER : g->due || g->flush ? g->tick : g->timer.deadline;
+}
+
 void dispatch_group_start_flush(struct dispatch *d, struct group *g)
 {
     ASSERT(g->due && !g->flush && !g->queued);
@@ -386,6 +394,7 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
     if (ran)
         set_muted_by(d, g, names, n);
     const struct notify_alert *alerts = notify_flush_alerts(f, &n);
+    dispatch_tell_findings(d, g, alerts, n);
     for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;
         if (alerts[i].state == ALERT_RESOLVED && wire_time_cmp(alerts[i].updated_at, s->updated_at) == 0)

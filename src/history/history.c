@@ -34,7 +34,7 @@ struct history {
     size_t count, capacity, blocks_max;
     struct buf news, scratch;
     wall_ms newest;
-    struct map64 firing; /* fingerprints of alerts that were last said to fire */
+    struct map64 firing; /* by fingerprint, of alerts that are not resolved: the kind of their last event + 1 */
     uint64_t heard[HEARD_MAX]; /* hashes of what other replicas said last, a ring */
     size_t heard_next;
 };
@@ -150,16 +150,32 @@ void history_add(struct history *h, const struct history_event *e)
     buf_str(&h->news, buf_view(&h->scratch));
 }
 
-void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e)
+enum history_kind history_last_of(const struct history *h, fingerprint fp)
 {
-    bool fires = map64_get(&h->firing, fp) != NULL;
-    if (fires == (e->kind == HISTORY_FIRING))
-        return;
-    if (fires)
+    uintptr_t last = (uintptr_t)map64_get(&h->firing, fp);
+    return last ? (enum history_kind)(last - 1) : HISTORY_RESOLVED;
+}
+
+static void set_last(struct history *h, fingerprint fp, enum history_kind kind)
+{
+    if (kind == HISTORY_RESOLVED)
         map64_remove(&h->firing, fp);
     else
-        map64_put(&h->firing, fp, h);
+        map64_put(&h->firing, fp, (void *)((uintptr_t)kind + 1));
+}
+
+void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e)
+{
+    enum history_kind last = history_last_of(h, fp);
+    if (last == e->kind || (last == HISTORY_MUTED && e->kind == HISTORY_FIRING))
+        return;
+    set_last(h, fp, e->kind);
     history_add(h, e);
+}
+
+bool history_has_news(const struct history *h)
+{
+    return h->news.n > 0;
 }
 
 void history_take(struct history *h, struct buf *out)
@@ -249,8 +265,9 @@ static void put_in_order(struct history *h, wall_ms from)
     mem_free(v);
 }
 
-void history_restore(struct history *h, struct str bytes)
+size_t history_restore(struct history *h, struct str bytes)
 {
+    size_t all = bytes.n, good = 0;
     wall_ms late = INT64_MAX;
     struct arena a;
     struct history_event e;
@@ -259,15 +276,15 @@ void history_restore(struct history *h, struct str bytes)
     while (bytes.n && take_text(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
         late = e.at < h->newest - LATE_MS && e.at < late ? e.at : late;
         append(h, e.at, one);
-        if (e.kind == HISTORY_FIRING)
-            map64_put(&h->firing, labels_fingerprint(e.labels), h);
-        else if (e.kind == HISTORY_RESOLVED)
-            map64_remove(&h->firing, labels_fingerprint(e.labels));
+        if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED)
+            set_last(h, labels_fingerprint(e.labels), e.kind);
+        good = all - bytes.n;
         arena_reset(&a);
     }
     if (late != INT64_MAX)
         put_in_order(h, late);
     arena_deinit(&a);
+    return good;
 }
 
 void history_write(struct buf *out, const struct history_event *e)

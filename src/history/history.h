@@ -21,14 +21,15 @@
 #define HISTORY_BYTES_MAX ((size_t)16 << 20)
 
 enum history_kind {
-    HISTORY_FIRING,   /* labels */
-    HISTORY_RESOLVED, /* labels */
+    HISTORY_FIRING,   /* labels; seconds: how long before this event it began, as its sender says */
+    HISTORY_RESOLVED, /* labels; seconds: how long before this event it ran out, if no sender resolved it */
     HISTORY_SENT,     /* group (its key), receiver ("pager/webhook[0]"), count of alerts, seconds */
     HISTORY_REFUSED,  /* the same; text: the error of an attempt that did not go well */
     HISTORY_SILENCED, /* group (the silence's id), text: "by ann: being replaced", labels empty */
     HISTORY_SILENCE_OVER,
     HISTORY_JOINED, /* text: a member's name */
     HISTORY_LEFT,
+    HISTORY_MUTED, /* labels; text: by what. The first time in an alert's life that a flush leaves it out */
     HISTORY_KINDS,
 };
 struct history_event {
@@ -40,13 +41,20 @@ struct history_event {
     uint64_t count;
     double seconds;
 };
+/* Of HISTORY_FIRING and HISTORY_RESOLVED: when the alert began or ended. */
+static inline wall_ms history_happened_at(const struct history_event *e)
+{
+    return e->seconds * 1000 < (double)e->at ? e->at - (wall_ms)(e->seconds * 1000) : e->at;
+}
 
 struct history;
 struct history *history_new(size_t bytes_max); /* 0: HISTORY_BYTES_MAX */
 void history_free(struct history *h);          /* views may outlive it */
 /* Copies what it needs. Texts of more than 64 KiB together are cut. */
 void history_add(struct history *h, const struct history_event *e);
-/* The same, unless the last that was said of this alert is the same. */
+/* The last that was said of an alert: HISTORY_FIRING, HISTORY_MUTED, or, also of one that is not known, HISTORY_RESOLVED. */
+enum history_kind history_last_of(const struct history *h, fingerprint fp);
+/* history_add() of one of these three, unless it is no news. */
 void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e);
 /* An event for the other replicas, appended; and what they sent, which is added as far as it can be read: notifications and
  * silences, the rest each sees for itself. None is later than now, whatever their clocks say, and what was heard before is no news. */
@@ -58,10 +66,11 @@ void history_known(struct history *h, const struct str *names, size_t n, wall_ms
 void history_tell(struct history *h, struct str self, wall_ms since, struct buf *out);
 /* Encoded events since the last call, appended; for the file. */
 void history_take(struct history *h, struct buf *out);
+bool history_has_news(const struct history *h);
 /* Drops what is older, as far as whole blocks are. */
 void history_forget(struct history *h, wall_ms before);
-/* What history_take() gave, in order; what is cut or damaged ends it. */
-void history_restore(struct history *h, struct str bytes);
+/* What history_take() gave, in order; what is cut or damaged ends it. Returns how many bytes were good. */
+size_t history_restore(struct history *h, struct str bytes);
 
 struct history_view;
 struct history_view *history_view(struct history *h);

@@ -66,6 +66,7 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind, const s
         return;
     e->notice.integration = arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
     e->notice.attempts = r->attempts;
+    e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* without those that are muted */
 }
 
 struct notify_receivers *notify_receivers_retain(struct notify_receivers *r)

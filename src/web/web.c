@@ -255,6 +255,25 @@ static void handle_old_page(struct api_call *c)
     api_finish(c);
 }
 
+/* Alertmanager's newer pages are paths below /ui/; ours have the same names in the fragment. */
+static void handle_ui_page(struct api_call *c)
+{
+    struct str page = http_route_param(&c->route, STR("path"));
+    struct buf to = { 0 };
+    page = str_from(page, page.n && page.p[0] == '/');
+    buf_c(&to, "../");
+    for (size_t i = 0; i < page.n; i++)
+        buf_c(&to, page.p[i] == '/' ? "../" : "");
+    buf_c(&to, "#/");
+    for (size_t i = 0; i < page.n && page.p[i] > ' ' && page.p[i] <= '~'; i++)
+        buf_byte(&to, page.p[i]);
+    if (c->req->query.n)
+        buf_printf(&to, "?%.*s", STR_ARG(c->req->query));
+    http_answer_redirect(c->res, c->req, arena_str(c->req->arena, buf_view(&to)), 302);
+    buf_deinit(&to);
+    api_finish(c);
+}
+
 static void handle_version(struct api_call *c)
 {
     struct buf body = { 0 };
@@ -306,6 +325,7 @@ static const struct api_route routes[] = {
     { { "GET,HEAD", "/config" }, handle_page, EARLY },
     { { "GET,HEAD", "/flags" }, handle_page, EARLY },
     { { "GET,HEAD", "/assets/*path" }, handle_asset, EARLY },
+    { { "GET", "/ui/*path" }, handle_ui_page, 0 },
     { { "GET", "/graph" }, handle_old_page, 0 },
     { { "GET", "/classic/:page" }, handle_old_page, PROMETHEUS },
     { { "GET", "/new/:page" }, handle_old_page, PROMETHEUS },

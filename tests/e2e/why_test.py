@@ -1,5 +1,7 @@
 """Why was somebody told, or nobody: nine alerts, each with its own fate, asked over the API and by tocsinctl; also after kill -9, and of a
 replica that did not send. And what replicas know of each other."""
+import pathlib
+
 from cluster_lib import Cluster
 from harness import *
 
@@ -14,6 +16,9 @@ route:
   - {receiver: dead, matchers: [alertname="Dead"]}
   - {receiver: strict, matchers: [alertname="Refused"]}
   - {receiver: pager, matchers: [alertname="Night"], active_time_intervals: [never]}
+  - {receiver: pager, matchers: [alertname="Rare"], group_interval: 1h}
+  - {receiver: strict, matchers: [alertname="Both"], active_time_intervals: [never], continue: true}
+  - {receiver: pager, matchers: [alertname="Both"]}
   - {receiver: pager, matchers: [alertname="Waits"], group_wait: 1h}
 receivers:
 - name: pager
@@ -40,14 +45,24 @@ def config(sink):
     return CONFIG % (sink.url, sink.url)
 
 
-def why(port, name):
-    status, _, body = call(port, "GET", f"/api/v2/tocsin/why?filter=alertname%3D%22{name}%22")
+def why(port, name, host=""):
+    status, _, body = call(port, "GET", f"/api/v2/tocsin/why?filter=alertname%3D%22{name}%22" + (host and f"&filter=host%3D{host}"))
     assert status == 200, body
     return json.loads(body)[0]
 
 
-def true_reason(port, name, words):
-    wait_for(f"{name}: {words}", lambda: words in why(port, name)["answer"], 20, 0.1)
+def true_reason(port, name, words, host=""):
+    wait_for(f"{name}: {words}", lambda: words in why(port, name, host)["answer"], 20, 0.1)
+
+
+def on_disk(s, text):
+    path = pathlib.Path(s.storage, "history")
+    wait_for(f"{text} to be on the disk", lambda: path.exists() and text in path.read_bytes(), 20)
+    return path
+
+
+def events(port, query):
+    return get_json(port, "/api/v2/tocsin/events?" + query)["events"]
 
 
 def each_fate_has_its_true_reason_also_after_a_kill():
@@ -61,8 +76,7 @@ def each_fate_has_its_true_reason_also_after_a_kill():
     assert "connection refused" in out and "-> dead" in out, out
     time_of = lambda name: [step["text"] for step in why(s.port, name)["steps"] if step["step"] == "sent"]
     before = time_of("Told")
-    wait_for("the events to be on the disk", lambda: os.path.exists(os.path.join(s.storage, "history")))
-    time.sleep(0.5)  # a killed process may lose the last 0.2 s
+    on_disk(s, b'{alertname="Told"}')
     s.kill()
     again = Server(config(sink), storage=s.folder)
     true_reason(again.port, "Told", FATES["Told"])
@@ -73,7 +87,7 @@ def what_happened_is_told_newest_first():
     sink = strict_sink()
     s = Server(config(sink))
     post_alerts(s.port, alert("Told", {"host": "a"}), alert("Dead"))
-    ask = lambda query: get_json(s.port, "/api/v2/tocsin/events?" + query)["events"]
+    ask = lambda query: events(s.port, query)
     wait_for("both attempts", lambda: len({e["receiver"] for e in ask("kind=notification")}) == 2, 20, 0.1)
     told = ask("filter=alertname%3DTold")
     assert [e["kind"] for e in told] == ["notification", "alert"], told
@@ -83,6 +97,78 @@ def what_happened_is_told_newest_first():
 
 def sent(port, name):
     return [step["text"] for step in why(port, name)["steps"] if step["step"] == "sent"]
+
+
+def that_its_group_was_told_does_not_mean_that_an_alert_was():
+    s = Server(config(strict_sink()))
+    post_silence(s.port, silence({"host": "quiet"}))
+    post_alerts(s.port, alert("Rare", {"host": "first"}), alert("Rare", {"host": "quiet"}), alert("Both"), alert("Source"))
+    true_reason(s.port, "Rare", "pager/webhook[0] was told", "first")
+    assert "told of 1 alert " in str(why(s.port, "Rare", "first"))
+    assert "not in the last notification" in str(why(s.port, "Rare", "quiet"))
+    post_alerts(s.port, alert("Rare", {"host": "late"}))
+    true_reason(s.port, "Rare", "Nobody was told. Its group for pager waits for its time, 2", "late")
+    true_reason(s.port, "Both", "pager/webhook[0] was told. The route to strict is active only during")
+    true_reason(s.port, "Target", "would be muted by an inhibition rule")
+
+
+def the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out():
+    s = Server(config(strict_sink()))
+    id = post_silence(s.port, silence({"alertname": "Silenced"}, author="ann"))
+    post_alerts(s.port, alert("Silenced"))
+    on_disk(s, b"by silence " + id.encode())
+    post_alerts(s.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3))
+    true_reason(s.port, "Silenced", f"It was muted by silence {id} of ann. Nobody was told")
+    wait_for("its end", lambda: [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")] != ["fires"], 30)
+
+
+def a_torn_end_of_the_file_costs_nothing_that_comes_later():
+    s = Server(config(strict_sink()))
+    for host in ("before", "after"):
+        post_alerts(s.port, alert("Waits", {"host": host}))
+        post_alerts(s.port, alert("Waits", {"host": host}, ends=time.time() - 1), alert("Waits", {"last": host + " all"}))
+        path = on_disk(s, f"{host} all".encode())
+        s.kill()
+        path.write_bytes(path.read_bytes() + b"\x7f\x00")
+        s = Server(config(strict_sink()), storage=s.folder)
+        assert len(events(s.port, f"filter=host%3D{host}")) == 2, host
+
+
+def labels_steer_no_terminal_and_hide_no_group():
+    s = Server(config(strict_sink()))
+    name = 'a:{"b\x1b[2J\n'
+    post_alerts(s.port, alert(name, {"host": "odd"}))
+    assert wait_for("the notification", lambda: events(s.port, "kind=notification"), 20)[0]["labels"] == {"alertname": name}
+    _, out, _ = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "why", "host=odd"])
+    assert "\x1b" not in out and "\\u001b[2J\\u000a" in out, out
+
+
+def replicas_that_did_not_hear_each_other_are_why_it_was_told_twice():
+    text, addresses = config(strict_sink()), [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    for address in addresses[:2]:
+        s = Server(text, cluster=address, extra=["--cluster.settle-timeout=0s"])
+        post_alerts(s.port, alert("Rare"))
+        true_reason(s.port, "Rare", "pager/webhook[0] was told")
+    both = Server(text, cluster=addresses[2], extra=[f"--cluster.peer={a}" for a in addresses[:2]])
+    post_alerts(both.port, alert("Rare"))
+    wait_for("the reason", lambda: "twice" in [step["step"] for step in why(both.port, "Rare")["steps"]], 60)
+
+
+def alerts_are_counted_by_hour_route_and_muter():
+    s = Server(config(strict_sink()))
+    own = lambda path: get_json(s.port, "/api/v2/tocsin/" + path)
+    id = post_silence(s.port, silence({"alertname": "Both"}))
+    ago = lambda hours: time.time() - hours * 3600
+    post_alerts(s.port, alert("Told", {"host": "a"}, starts=ago(4.5)), alert("Told", {"host": "b"}, starts=ago(1.5)), alert("Both"))
+    post_alerts(s.port, alert("Told", {"host": "a"}, starts=ago(4.5), ends=ago(0)))
+    post_alerts(s.port, alert("Told", {"host": "a"}))  # of its first life only the history knows now
+    group = own("groups?filter=host%3Db")["groups"][0]
+    b = group["examples"][0]["fingerprint"]
+    assert own(f"day?ids={group['id']},{b},0,nonsense") == {group["id"]: [0] * 19 + [1, 1, 1, 2, 2], b: [0] * 22 + [1, 1], "0": [0] * 24}
+    routes = own("routes?filter=alertname%3DBoth")["routes"]
+    assert (routes[0]["own"], routes[0]["all"]) == (2, 3), routes
+    assert [(r["receiver"], r["own"]) for r in routes if r["taken"]] == [("strict", 1), ("pager", 1)], routes
+    assert own("mutes") == {id: 1}
 
 
 def every_replica_knows_what_one_of_them_did():
@@ -164,4 +250,7 @@ def replicas_that_are_stopped_at_once_end_at_once():
 
 main([each_fate_has_its_true_reason_also_after_a_kill, what_happened_is_told_newest_first, every_replica_knows_what_one_of_them_did,
       replicas_that_differ_or_are_gone_are_named, one_that_never_met_its_peers_says_so, replicas_that_are_stopped_at_once_end_at_once,
-      an_acknowledgement_ends_with_its_alert])
+      an_acknowledgement_ends_with_its_alert, that_its_group_was_told_does_not_mean_that_an_alert_was,
+      the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out, a_torn_end_of_the_file_costs_nothing_that_comes_later,
+      labels_steer_no_terminal_and_hide_no_group, replicas_that_did_not_hear_each_other_are_why_it_was_told_twice,
+      alerts_are_counted_by_hour_route_and_muter])

@@ -101,7 +101,7 @@ static void a_restart_remembers_and_a_torn_end_costs_only_itself(void **state)
     say(h, HISTORY_SENT, 3);
     history_take(h, &file);
     assert_true(file.n > whole);
-    history_restore(again, str_of(file.p, file.n - 1));
+    assert_int_equal(history_restore(again, str_of(file.p, file.n - 1)), whole);
     struct history_view *v = history_view(again);
     assert_true(history_view_next(v, &a, &e));
     assert_int_equal(e.at, 2);

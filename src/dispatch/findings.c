@@ -1,0 +1,64 @@
+/* What a flush finds out about its alerts and no sender says, for the history: that one was left out, and by what; that one ran out
+ * because it was not repeated; that it is back after that. An alert of which there is no news costs one look into a map. */
+#include "dispatch/dispatch_int.h"
+
+#define AHEAD_MS  1000 /* an end so near is "now" by the sender's clock */
+#define MUTED_MAX 1000 /* told of one flush, about a millisecond; the next flush tells of the others */
+
+void dispatch_set_history(struct dispatch *d, struct history *h)
+{
+    d->history = h;
+}
+
+/* In words; empty: by nothing any more. */
+static struct str muted_by(struct dispatch *d, const struct group *g, struct alert_slot *s)
+{
+    fingerprint source;
+    struct str id;
+    buf_reset(&d->text);
+    if (silencer_query(d->silencer, d->wall, s, &id, 1)) {
+        const struct silence *silence = silencer_get(d->silencer, id);
+        buf_printf(&d->text, "by silence %.*s of %.*s", STR_ARG(id), STR_ARG(silence->created_by));
+    } else if (inhibitor_query(d->inhibitor, d->wall, s, &source)) {
+        const struct alert_slot *by = alert_store_get(d->alerts, source);
+        buf_c(&d->text, "by an inhibition rule, because of ");
+        if (by)
+            labels_write(&d->text, alert_labels(by->value, &d->scratch));
+        else
+            fingerprint_write(&d->text, source);
+    } else if (g->muted_by_count) {
+        buf_printf(&d->text, "for %.*s by the time interval %.*s", STR_ARG(g->route->receiver), STR_ARG(g->muted_by[0]));
+    }
+    return buf_view(&d->text);
+}
+
+static void add(struct dispatch *d, const struct alert_slot *s, struct history_event e)
+{
+    arena_reset(&d->scratch);
+    e.at = wire_time_to_ms(d->wall);
+    e.labels = alert_labels(s->value, &d->scratch);
+    history_add_alert(d->history, s->value->fp, &e);
+}
+
+void dispatch_tell_findings(struct dispatch *d, const struct group *g, const struct notify_alert *alerts, size_t n)
+{
+    size_t muted = 0;
+    for (size_t i = 0; d->history && i < n; i++) {
+        struct alert_slot *s = alerts[i].slot;
+        enum history_kind last = history_last_of(d->history, s->value->fp);
+        if (alert_slot_state(s, d->wall) == ALERT_RESOLVED) {
+            bool ran_out = wire_time_cmp(s->ends_at, wire_time_add_ms(s->updated_at, AHEAD_MS)) > 0;
+            if (last != HISTORY_RESOLVED)
+                add(d, s, (struct history_event){ .kind = HISTORY_RESOLVED, .text = str_c(ran_out ? "because no sender repeated it" : ""),
+                                                  .seconds = (double)wire_time_sub_ns(d->wall, s->ends_at) / 1e9 });
+            continue;
+        }
+        if (last == HISTORY_RESOLVED && wire_time_cmp(s->ends_at, d->wall) > 0)
+            add(d, s, (struct history_event){ .kind = HISTORY_FIRING });
+        if (last == HISTORY_MUTED || !(alerts[i].muted || g->muted_by_count) || muted++ >= MUTED_MAX)
+            continue;
+        struct str by = muted_by(d, g, s);
+        if (by.n)
+            add(d, s, (struct history_event){ .kind = HISTORY_MUTED, .text = by });
+    }
+}
