@@ -24,7 +24,7 @@ AXE = os.path.join(ROOT, "build", "ui", "node_modules", "axe-core", "axe.min.js"
 WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
 HOSTILE = '<img src=x onerror=document.title="owned"> "quotes" \\ + ü'
 CONFIG = """
-global: {scrape_interval: 1s, evaluation_interval: 1s}
+global: {resolve_timeout: 1h, scrape_interval: 1s, evaluation_interval: 1s}
 route:
   receiver: pager
   group_by: [alertname, cluster]
@@ -35,7 +35,9 @@ route:
   - {receiver: chat, matchers: ['severity="warning"']}
   - {receiver: nobody, matchers: ['alertname="Nowhere"']}
   - {receiver: pager, matchers: ['alertname="Night"'], active_time_intervals: [never]}
+  - {receiver: "db+(eu)", matchers: ['team="db"']}
 receivers:
+- {name: "db+(eu)", webhook_configs: [{url: "%(sink)s", payload: {receiver: db, link: '{{ template "tocsin.groupURL" . }}'}}]}
 - {name: pager, webhook_configs: [{url: "%(sink)s"}]}
 - {name: oncall, webhook_configs: [{url: "%(sink)s"}]}
 - {name: chat, webhook_configs: [{url: "%(sink)schat"}]}
@@ -138,6 +140,15 @@ class Browser:
 
     def open(self, port, address):
         self.driver.get(f"http://127.0.0.1:{port}/{address}")
+
+    def load(self, port, address):
+        """As open(), but nothing is left of the page before, even if only the fragment differs."""
+        self.driver.get("about:blank")
+        self.open(port, address)
+
+    def press(self, css, text):
+        """As click(), for what may still move while the rest of the page arrives."""
+        self.driver.execute_script("arguments[0].click()", self.find(css, text))
 
     def text(self):
         return self.driver.find_element(By.TAG_NAME, "body").text

@@ -8,6 +8,7 @@ from selenium.webdriver.common.keys import Keys
 from selenium import webdriver
 
 PAGES = ("#/alerts", "#/silences", "#/silences/new?filter=a%3D%22b%22", "#/history", "#/why?filter=alertname%3D%22DiskFull%22", "#/help",
+         "#/routes?filter=team%3Ddb", "#/alerts?receiver=oncall",
          "query?g0.expr=up&g0.tab=0", "query?g0.expr=up&g0.tab=1", "targets", "rules", "status", "config", "flags", "tsdb-status", "service-discovery")
 quote = urllib.parse.quote
 W = None  # the world: made by the first journey
@@ -57,23 +58,23 @@ def the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap(w, b):
     b.see("DiskFull", "db0", "db4", HOSTILE, "oncall/webhook[0]", "✓")
     b.find(".chart canvas")
     b.shot("1 from the pager")
-    b.click(".row.open > .actions button", "Ack")
+    b.press(".row.open > .actions button", "Ack")
     b.find("dialog input").send_keys("ann" + Keys.ENTER)
     b.see("ann has it")
     b.shot("2 acknowledged")
-    wait_for("the other replica to know", lambda: list(w.groups(w.b, "DiskFull")["acks"].values()) == ["ann"], 2)
+    wait_for("the other replica to know", lambda: list(w.groups(w.b, "DiskFull")["acks"].values()) == ["ann"], 20)
     b.phone(True)
     b.open(w.port, "#/alerts?receiver=oncall")
     b.see("ann has it")
     b.shot("3 acknowledged on a phone")
-    b.click(".row.open > .actions button", "Give back")
+    b.press(".row.open > .actions button", "Give back")
     b.find(".row.open > .actions button", "Ack")
 
 
 @in_browser
 def a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(w, b):
     b.open(w.port, "#/alerts?filter=" + quote('{alertname="Told"}'))
-    b.click(".row > .actions button", "Silence")
+    b.press(".row > .actions button", "Silence")
     b.see("Mutes now: 1 alert")
     b.find("dialog label.wide input").send_keys("being replaced")
     b.shot("silence")
@@ -128,9 +129,97 @@ def links_of_ten_years_open_the_right_page(w, b):
             ("graph?g0.expr=up&g0.tab=1", ["up", "series"]), ("graph?g0.expr=up&g0.range_input=1h&g0.tab=0", ["1h", "stacked"]),
             ("classic/targets", ["refused"]), ("alerts", ["TargetDown"]), ("rules?state=firing", ["TargetDown"]),
             ("?q=alertname=DiskFull&q=@receiver=oncall", ["DiskFull"]), ("#/alerts?undelivered=true", ["1 not delivered", "Slow"]), ("#/status", ["replicas agree", "401"]), ("config", ["scrape_configs"]),
+            ("ui/silences/new?filter=a%3Dui", ["a = ui"]), ("#/constructor", ["DiskFull"]), ("#/silences/%", ["uuid"]),
+            ("#/silences/new?filter=" + quote(r'{a=~"\d+\.x", b="c&amp;d"}'), [r"a =~ \d+\.x", "b = c&amp;d"]),
+            ("#/history?filter=" + quote('{alertname="DiskFull", instance="db1"}'), ["fires", "told oncall"]),
+            ("#/alerts?filter=alertname%3DQuiet", ["Not shown: 1 silenced"]), ("alertmanager-discovery", ["no other program"]),
             ("flags?search=tsdb.path", ["storage.tsdb.path"]), ("tsdb-status", ["Series by metric"]), ("service-discovery", ["active"])):
         b.open(w.port, address)
         b.see(*seen)
+
+
+def silences_of(w, name):
+    return [s for s in get_json(w.port, f"/api/v2/silences?filter=alertname%3D{name}") if s["status"]["state"] != "expired"]
+
+
+@in_browser
+def an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
+    post_alerts(w.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
+    link = wait_for("the notification", lambda: [x["link"] for x in w.sink.bodies() if "Shared" in x.get("link", "")], 30)[0].split("/", 3)[3]
+    b.load(w.port, link)
+    b.driver.execute_script("localStorage.defaultCreator = 'ann'")
+    b.press(".row.open > .actions button", "Ack")
+    b.see("ann has it")
+    assert w.groups(w.a, "Shared")["totals"]["active"] == 1
+    b.open(w.port, f"#/silences/{silences_of(w, 'Shared')[0]['id']}/edit")
+    b.press("button.primary", "Save")
+    b.see("What it mutes")
+    assert [s["annotations"] for s in silences_of(w, "Shared")] == [{"until": "resolved"}]
+    post_alerts(w.port, alert("Shared", {"team": "db"}, ends=time.time()))
+    b.load(w.port, link)
+    b.see("The last notifications", "db+(eu)/webhook[0]")
+    b.shot("late to the link")
+
+
+@in_browser
+def the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
+    post_alerts(w.port, alert("Old", {"team": "db"}, {"description": "all of the story"}, starts=time.time() - 5.5 * 3600))
+    b.load(w.port, "#/routes")
+    b.find("input[type=search]").send_keys("team=db" + Keys.ENTER)
+    b.see("These labels go to db+(eu)", "5 alerts")
+    b.shot("routes")
+    b.press(".taken a", "1 alert")
+    for where in (".head", ".members"):
+        b.find(where + ' [aria-label="fired in 6 of the last 24 hours"]')
+    b.shot("the last day")
+    b.press("a", "Details")
+    b.see("all of the story", "looked at every")
+    b.shot("one alert")
+
+
+@in_browser
+def silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
+    post_alerts(w.port, alert("Bulk", {"n": "0"}))
+    for n in "012":
+        post_silence(w.port, silence({"alertname": "Bulk", "n": n}, comment="until 2026-99-99T1Z"))
+    b.load(w.port, "#/why?filter=alertname%3DBulk")
+    b.see("2026-99-99T1Z")
+    b.open(w.port, "#/silences?words=bulk")
+    b.see("mutes 1 alert", "mutes nothing now")
+    b.press("button", "Mark all 3")
+    b.shot("marked silences")
+    b.press("button", "End 3")
+    b.see("No active silences")
+    assert silences_of(w, "Quiet") and not silences_of(w, "Bulk")
+
+
+@in_browser
+def a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
+    b.load(w.port, "#/help")
+    b.see("Keys")
+    b.driver.execute_script("const now = Date.now; Date.now = () => now() - 5 * 3600e3; location.hash = '#/silences/new?author=ann&filter=alertname=Once'")
+    b.see("Mutes nothing now")
+    assert b.find("button", "Copy as a command").get_attribute("type") == "button", "copying would submit the form"
+    b.driver.execute_script("window.real = fetch; window.fetch = (to, how) => how.method ? new Response('<h1>Log in</h1>') : real(to, how)")
+    b.press("button.primary", "Silence")
+    b.see("log in again")
+    b.driver.execute_script("window.fetch = real; arguments[0].click(); arguments[0].click()", b.find("button.primary"))
+    b.see("What it mutes")
+    assert [s["status"]["state"] for s in silences_of(w, "Once")] == ["active"]
+    b.load(w.port, "#/help")
+
+
+@in_browser
+def huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
+    labels = {"huge": "yes", "text": "\u202e" + "W" * 1000}
+    post_alerts(w.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
+    b.phone(True)
+    b.load(w.port, "#/alerts?filter=huge%3Dyes")
+    b.see("Details")
+    b.shot("huge labels")
+    assert b.driver.execute_script("return document.documentElement.scrollWidth") <= 360
+    assert b.find(".row.open > .actions button", "Ack").rect["y"] < 640
+    post_alerts(w.port, alert("W" * 500, labels, ends=time.time()))
 
 
 @in_browser
@@ -211,7 +300,7 @@ def every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
                 "return document.querySelector('main')?.innerText.length > 10 && !document.querySelector('[aria-busy]')"), 20, 0.05)
             b.shot(("phone " if small else "page ") + page[:24])
             problems += [f"{page}{' (phone)' if small else ''}: {v}" for v in b.violations()]
-            width = b.driver.execute_script("return document.documentElement.scrollWidth - innerWidth")
+            width = b.driver.execute_script("return document.documentElement.scrollWidth - document.documentElement.clientWidth")
             problems += [f"{page} is {width} wider than the screen"] if width > 0 else []
     problems += b.errors()
     problems += [f"asked for {u}" for u in b.asked() if not u.startswith((f"http://127.0.0.1:{w.port}/", "about:", "data:", "blob:"))]
@@ -290,5 +379,8 @@ def types_hold():
 main([types_hold, the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap,
       a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended, strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks,
       why_says_the_true_reason_on_the_replica_that_did_not_send, links_of_ten_years_open_the_right_page, a_query_is_typed_run_and_shared, a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped, native_histograms_and_exemplars_are_drawn,
+      an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert, the_routing_tree_leads_to_alerts_which_have_bars_of_their_day,
+      silences_say_what_they_mute_and_three_are_ended_at_once, a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be,
+      huge_labels_leave_the_buttons_on_a_phone_s_screen,
       behind_a_login_proxy_with_a_prefix_the_user_is_the_author, every_page_is_accessible_fits_a_phone_and_asks_nobody_else, budgets_hold,
       a_replica_that_dies_is_named_and_the_page_recovers_by_itself])

@@ -1,5 +1,6 @@
 /* The only one that talks to the server. Addresses are relative to the page's, so that any prefix works unconfigured. */
 import { useEffect, useRef, useState } from "preact/hooks";
+import { now, setClock } from "./time";
 
 export class ApiError extends Error {
   constructor(readonly status: number, text: string) {
@@ -7,11 +8,23 @@ export class ApiError extends Error {
   }
 }
 
-async function ask(path: string, options: RequestInit): Promise<Response> {
+/* A machine that has died does not refuse, it says nothing. Queries may take as long as the server lets them. */
+const PATIENCE_MS = 15_000;
+
+async function ask(path: string, options: RequestInit, patient = false): Promise<Response> {
+  const abort = new AbortController();
+  const stop = () => abort.abort();
+  const timer = patient ? 0 : setTimeout(stop, PATIENCE_MS);
+  options.signal?.addEventListener("abort", stop);
   try {
-    return await fetch(path, options);
+    const answer = await fetch(path, { ...options, signal: abort.signal });
+    setClock(Date.parse(answer.headers.get("Date") ?? ""));
+    return answer;
   } catch (e) {
-    throw (e as Error).name === "AbortError" ? e : new ApiError(0, "the server does not answer");
+    throw options.signal?.aborted ? e : new ApiError(0, "the server does not answer");
+  } finally {
+    clearTimeout(timer);
+    options.signal?.removeEventListener("abort", stop);
   }
 }
 
@@ -21,7 +34,7 @@ async function read(answer: Response): Promise<unknown> {
   try {
     body = JSON.parse(text);
   } catch {
-    /* a proxy's page, or plain words: shown as they are */
+    if (answer.ok && text) throw new ApiError(401, "something else answered in place of the server: reload the page to log in again");
   }
   if (answer.ok) return body;
   const o = (typeof body === "object" && body) as { error?: string; message?: string } | false;
@@ -39,7 +52,7 @@ export function get1<T>(path: string, signal?: AbortSignal): Promise<Answer<T>> 
   return get<Answer<T>>("api/v1/" + path, signal);
 }
 export async function post1<T>(path: string, params: Record<string, string>, signal?: AbortSignal): Promise<Answer<T>> {
-  return (await read(await ask("api/v1/" + path, { method: "POST", body: new URLSearchParams(params), signal }))) as Answer<T>;
+  return (await read(await ask("api/v1/" + path, { method: "POST", body: new URLSearchParams(params), signal }, true)).finally(() => signal?.throwIfAborted())) as Answer<T>;
 }
 
 export async function send<T>(method: "POST" | "DELETE", path: string, body?: unknown, signal?: AbortSignal): Promise<T> {
@@ -70,7 +83,7 @@ export function useLive<T>(load: ((signal: AbortSignal) => Promise<T>) | null, k
     const ask = async () => {
       try {
         const data = await loader.current!(abort.signal);
-        set({ key, data, at: Date.now() });
+        if (!abort.signal.aborted) set({ key, data, at: now() });
       } catch (e) {
         if (!abort.signal.aborted) set((s) => ({ ...(s.key === key ? s : { key, at: 0 }), error: e as Error }));
       }
@@ -89,4 +102,23 @@ export function useLive<T>(load: ((signal: AbortSignal) => Promise<T>) | null, k
   }, [key, turn, every, mark]);
   const mine = state.key === key;
   return { data: mine ? state.data : undefined, error: mine ? state.error : undefined, at: state.at, again: () => next((n) => n + 1) };
+}
+
+/* The same of one address below api/v2/tocsin/. */
+export const useOwn = <T>(path: string | null, every?: number, mark?: string) =>
+  useLive(path ? (signal) => get<T>("api/v2/tocsin/" + path, signal) : null, path ?? "", every, mark);
+
+/* A change: one at a time, however often the button is hit, and its error kept for showing. */
+export function useChange(done: () => void = () => undefined): [(work: () => Promise<unknown>) => void, string] {
+  const [error, fail] = useState("");
+  const busy = useRef(false);
+  const change = (work: () => Promise<unknown>) => {
+    if (busy.current) return;
+    busy.current = true;
+    work().then(() => fail(""), (e: Error) => fail(e.message)).finally(() => {
+      busy.current = false;
+      done();
+    });
+  };
+  return [change, error];
 }

@@ -1,6 +1,7 @@
 /* uPlot with our colours, 24-hour axes and gaps where samples lack. */
 import uPlot from "uplot";
 import { drawHeat, heatOf } from "./heat";
+import { shifted } from "./time";
 import type { Exemplar, Series } from "./types";
 
 const COLOURS = ["#4c8dd6", "#d6844c", "#4caf7a", "#c75b7a", "#8e6cc9", "#b59a2d", "#3aa6a6", "#a0624a", "#7a8b99", "#c94cc0"];
@@ -81,10 +82,10 @@ export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
       y: heat ? { distr: 3, range: [heat.low, heat.high] } : { range: (_u, min, max) => uPlot.rangeNum(Math.min(min, d.marks?.limit ?? min), Math.max(max, d.marks?.limit ?? max), 0.1, true) },
     },
     axes: [{ ...axis, values: (_u, ticks) => ticks.map((t) => {
-      const at = new Date(t * 1000);
+      const at = shifted(new Date(t * 1000));
       const two = (n: number) => String(n).padStart(2, "0");
-      const day = d.to - d.from > 2 * 86400e3 || (at.getHours() === 0 && at.getMinutes() === 0);
-      return (day ? `${two(at.getMonth() + 1)}-${two(at.getDate())} ` : "") + `${two(at.getHours())}:${two(at.getMinutes())}`;
+      const day = d.to - d.from > 2 * 86400e3 || (at.getUTCHours() === 0 && at.getUTCMinutes() === 0);
+      return (day ? `${two(at.getUTCMonth() + 1)}-${two(at.getUTCDate())} ` : "") + `${two(at.getUTCHours())}:${two(at.getUTCMinutes())}`;
     }) }, { ...axis, size: 70 }],
     series: [{ value: (_u, t) => (t ? new Date(t * 1000).toISOString().slice(0, 19) + "Z" : "–") },
       ...d.series.map((s, i) => ({ label: nameOf(s.metric), stroke: COLOURS[i % COLOURS.length], width: 1.5, spanGaps: false,

@@ -1,23 +1,27 @@
 /* The frame: who runs, where one is, how to go elsewhere. Pages that need a chart or an editor are loaded when they are opened. */
 import { type ComponentType, render } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { get, useLive } from "./api";
 import { Empty, Loaded } from "./parts";
-import { AlertPage, AlertsPage } from "./pages/alerts";
+import { AlertPage } from "./pages/alert";
+import { AlertsPage } from "./pages/alerts";
+import { RoutesPage } from "./pages/routes";
 import { RulesPage } from "./pages/rules";
 import { NewSilencePage, SilencePage, SilencesPage } from "./pages/silence";
 import { ConfigPage, FlagsPage, StatusPage, TsdbPage } from "./pages/status";
-import { DiscoveryPage, TargetsPage } from "./pages/targets";
+import { AlertmanagersPage, DiscoveryPage, TargetsPage } from "./pages/targets";
 import { HistoryPage } from "./pages/history";
 import { WhyPage } from "./pages/why";
 import { type Place, go, usePlace } from "./router";
 import type { Cluster, Session } from "./types";
-import { zone } from "./time";
+import { switchZone, zone } from "./time";
 
 interface Page { show: (p: { place: Place; session: Session }) => preact.ComponentChildren; half?: "alerts" | "metrics"; title: string }
 const PAGES: Record<string, Page> = {
   alerts: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
   alert: { title: "Alert", half: "alerts", show: (p) => <AlertPage {...p} /> },
+  group: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
+  routes: { title: "Routes", half: "alerts", show: (p) => <RoutesPage {...p} /> },
   silences: { title: "Silences", half: "alerts", show: (p) => <SilencesPage {...p} /> },
   silence: { title: "Silence", half: "alerts", show: (p) => <SilencePage {...p} /> },
   "silence-edit": { title: "Edit silence", half: "alerts", show: (p) => <SilencePage {...p} edit /> },
@@ -28,6 +32,7 @@ const PAGES: Record<string, Page> = {
   rules: { title: "Rules", half: "metrics", show: (p) => <RulesPage {...p} /> },
   targets: { title: "Targets", half: "metrics", show: (p) => <TargetsPage {...p} /> },
   discovery: { title: "Service discovery", half: "metrics", show: (p) => <DiscoveryPage {...p} /> },
+  alertmanagers: { title: "Alertmanagers", half: "metrics", show: () => <AlertmanagersPage /> },
   tsdb: { title: "TSDB", half: "metrics", show: () => <TsdbPage /> },
   status: { title: "Status", show: (p) => <StatusPage {...p} /> },
   config: { title: "Configuration", show: (p) => <ConfigPage {...p} /> },
@@ -39,12 +44,12 @@ const SECTION = {
   metrics: "The Prometheus half does not run: the configuration file has no scrape_configs, rule_files or storage.",
 };
 const MENU: [string, string, "alerts" | "metrics" | null, string][] = [
-  ["#/alerts", "Alerts", "alerts", "a"], ["#/silences", "Silences", "alerts", "s"], ["#/history", "History", "alerts", "h"],
+  ["#/alerts", "Alerts", "alerts", "a"], ["#/silences", "Silences", "alerts", "s"], ["#/history", "History", "alerts", "h"], ["#/routes", "Routes", "alerts", "o"],
   ["query", "Query", "metrics", "q"], ["targets", "Targets", "metrics", "t"], ["rules", "Rules", "metrics", "r"], ["status", "Status", null, "i"],
 ];
 
 const KEYS: [string, string][] = [
-  ["/", "to the filter"], ["j k", "next and previous row"], ["Enter", "open the row"], ["a", "acknowledge"], ["s", "silence"], ["w", "why"],
+  ["/", "to the filter"], ["j k", "next and previous row"], ["Enter", "open the row"], ["a", "acknowledge"], ["s", "silence"], ["w", "why"], ["x", "mark a silence"], ["u", "UTC or local time"],
   ...MENU.map(([, title, , key]): [string, string] => [`g ${key}`, title]), ["?", "this list"],
 ];
 function HelpPage() {
@@ -64,7 +69,7 @@ function HelpPage() {
 
 function Later<P extends { place: Place }>({ load, ...rest }: { load: () => Promise<{ default: ComponentType<P> }> } & P) {
   const [Page, set] = useState<{ C: ComponentType<P> } | null>(null);
-  useEffect(() => void load().then((m) => set({ C: m.default })), []);
+  useEffect(() => void load().then((m) => set({ C: m.default }), () => set({ C: () => <Empty>This page could not be loaded. Reload to try again.</Empty> })), []);
   return Page ? <Page.C {...(rest as unknown as P)} /> : null;
 }
 
@@ -86,9 +91,10 @@ function useKeys() {
         const all = [...document.querySelectorAll<HTMLElement>(".row .name")];
         const at = all.indexOf(document.activeElement as HTMLElement);
         all[Math.max(0, Math.min(all.length - 1, at + (e.key === "j" ? 1 : -1)))]?.focus();
-      } else if (/^[asw]$/.test(e.key)) {
+      } else if (/^[aswx]$/.test(e.key)) {
         document.activeElement?.closest(".row")?.querySelector<HTMLElement>(`[data-key=${e.key}]`)?.click();
-      } else if (e.key === "?") go("#/help");
+      } else if (e.key === "u") switchZone();
+      else if (e.key === "?") go("#/help");
     };
     addEventListener("keydown", pressed);
     return () => removeEventListener("keydown", pressed);
@@ -107,11 +113,18 @@ function Theme() {
 
 /* Do all replicas agree? Named here on every page: who does not answer, or differs. */
 function Replicas() {
-  const { data } = useLive((signal) => get<Cluster>("api/v2/tocsin/cluster", signal), "cluster", 5_000);
+  const { data, error } = useLive((signal) => get<Cluster>("api/v2/tocsin/cluster", signal), "cluster", 5_000);
+  if (error) return <span class="pill trouble"><span aria-hidden="true">✖</span> no answer</span>;
   if (!data || (data.agree && data.replicas.length < 2)) return null;
   const odd = data.replicas.filter((r) => r.troubles.length);
   return odd.length ? <a class="pill trouble" href="#/status"><span aria-hidden="true">✖</span> {odd[0].name || "this replica"} {odd[0].troubles[0]}{odd.length > 1 && `, ${odd.length - 1} more`}</a>
     : <a class="pill" href="#/status"><span aria-hidden="true">●</span> {data.replicas.length} replicas agree</a>;
+}
+
+/* A page that fails says so: one that stays empty would read as "nothing fires". */
+function Guard({ children }: { children: preact.ComponentChildren }) {
+  const [error, retry] = useErrorBoundary((e) => console.error(e));
+  return error ? <p class="trouble" role="alert">This page failed: {String(error)} <button onClick={retry}>Retry</button></p> : <>{children}</>;
 }
 
 function App() {
@@ -119,7 +132,8 @@ function App() {
   const live = useLive((signal) => get<Session>("api/v2/tocsin/session", signal), "session", 60_000);
   useKeys();
   const session = live.data;
-  const name = place.page in PAGES ? place.page : session?.alerts === false ? "query" : "alerts";
+  const wanted = place.page === "rules" && session?.metrics === false && location.pathname.endsWith("/alerts") ? "alerts" : place.page;
+  const name = Object.hasOwn(PAGES, wanted) ? wanted : session?.alerts === false ? "query" : "alerts";
   const page = PAGES[name];
   useEffect(() => {
     if (name !== "alerts") document.title = `${page.title} · tocsin`;
@@ -134,11 +148,11 @@ function App() {
             <a href={href} aria-current={title === page.title || (title === "Silences" && name.startsWith("silence")) ? "page" : undefined}>{title}</a>
           ))}
         </nav>
-        <span class="who">{session?.alerts && <Replicas />}{session?.user}<span class="dim zone">{zone()}</span><Theme /></span>
+        <span class="who">{session?.alerts && <Replicas />}{session?.user}<button class="quiet dim zone" title="UTC or local time" onClick={switchZone}>{zone()}</button><Theme /></span>
       </header>
       <main id="main" tabIndex={-1}>
         <Loaded live={live}>
-          {(s) => (page.half && !s[page.half] ? <Empty>{SECTION[page.half]}</Empty> : page.show({ place, session: s }))}
+          {(s) => (page.half && !s[page.half] ? <Empty>{SECTION[page.half]}</Empty> : <Guard key={name + place.arg}>{page.show({ place, session: s })}</Guard>)}
         </Loaded>
       </main>
     </>

@@ -10,12 +10,12 @@ function unquote(text: string): string {
   try {
     return JSON.parse(`"${text}"`) as string;
   } catch {
-    return text.replace(/\\(.)/g, "$1");
+    return text.replace(/\\(["\\n])/g, (_, c: string) => (c === "n" ? "\n" : c)); // \d and \. belong to a regex
   }
 }
 
 export function parseFilter(text: string): Filter {
-  let rest = text.trim().replace(/&quot;/g, '"').replace(/&amp;/g, "&");
+  let rest = text.includes('"') ? text.trim() : text.trim().replace(/&quot;/g, '"').replace(/&amp;/g, "&");
   if (rest.startsWith("{")) rest = rest.slice(1).replace(/}\s*$/, "");
   const matchers: Matcher[] = [];
   while (rest.replace(/[\s,]+/g, "")) {
@@ -67,13 +67,5 @@ export const equals = (name: string, value: string): Matcher => ({ name, value, 
 export const fromLabels = (ls: Labels): Matcher[] => Object.entries(ls).map(([n, v]) => equals(n, v));
 export const same = (a: Matcher, b: Matcher) => showMatcher(a) === showMatcher(b);
 
-/* For lists that are already here; the server's regexes differ in rare constructs, and then decide nothing but what is shown. */
-export function matches(m: Matcher, labels: Labels): boolean {
-  const value = labels[m.name] ?? "";
-  if (!m.isRegex) return (value === m.value) === m.isEqual;
-  try {
-    return new RegExp(`^(?:${m.value})$`, "s").test(value) === m.isEqual;
-  } catch {
-    return false;
-  }
-}
+export const filterParams = (ms: Matcher[]) => new URLSearchParams(ms.map((m) => ["filter", showMatcher(m)]));
+export const quoteRegex = (text: string) => text.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&");

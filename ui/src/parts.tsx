@@ -1,9 +1,9 @@
 /* What pages are made of. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Live } from "./api";
+import { type Live, useOwn } from "./api";
 import type { Labels } from "./types";
-import { clock, full, relative, span } from "./time";
+import { clock, full, relative } from "./time";
 
 /* Data that comes, is here, is old, or did not come. */
 export function Loaded<T>({ live, children }: { live: Live<T>; children: (data: T) => ComponentChildren }) {
@@ -12,7 +12,7 @@ export function Loaded<T>({ live, children }: { live: Live<T>; children: (data: 
     <>
       {error && (
         <p class="trouble" role="alert">
-          {data === undefined ? error.message : `As of ${clock(at, true)}, ${span(Date.now() - at)} ago: ${error.message}`}{" "}
+          {data === undefined ? error.message : `As of ${clock(at, true)}, ${relative(at)}: ${error.message}`}{" "}
           <button onClick={again}>Retry</button>
         </p>
       )}
@@ -44,7 +44,7 @@ export function Text({ text }: { text: string }) {
 /* The server's words; times in them are shown as all others are, and silences are links. */
 export function Words({ text }: { text: string }) {
   const parts = text.split(/(\d{4}-\d\d-\d\dT[\d:.]+Z|\b[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/);
-  return <>{parts.map((p, i) => (i % 2 === 0 ? p : p.includes("T") ? <Time at={p} /> : <a href={`#/silences/${p}`}>{p.slice(0, 8)}</a>))}</>;
+  return <>{parts.map((p, i) => (i % 2 === 0 ? p : p.includes("T") ? (Date.parse(p) ? <Time at={p} seconds /> : p) : <a href={`#/silences/${p}`}>{p.slice(0, 8)}</a>))}</>;
 }
 
 export function LabelList({ labels, pick, skip }: { labels: Labels; pick?: (name: string, value: string, not: boolean) => void; skip?: string[] }) {
@@ -82,11 +82,15 @@ export function Severity({ labels }: { labels: Labels }) {
 export function Copy({ text, children }: { text: string; children: ComponentChildren }) {
   const [done, set] = useState(false);
   const copy = async () => {
-    await navigator.clipboard.writeText(text);
+    try {
+      await navigator.clipboard.writeText(text);
+    } catch {
+      return void prompt("Copy this:", text); // there is no clipboard without https
+    }
     set(true);
     setTimeout(() => set(false), 2000);
   };
-  return <button onClick={() => void copy()}>{done ? "Copied" : children}</button>;
+  return <button type="button" onClick={() => void copy()}>{done ? "Copied" : children}</button>;
 }
 
 /* A long list a page at a time: what nobody has asked for costs no nodes. */
@@ -99,6 +103,24 @@ export function Paged<T>({ items, size = 100, children }: { items: T[]; size?: n
         <button class="more" onClick={() => show(shown + size)}>{Math.min(size, items.length - shown)} more of {items.length}</button>
       )}
     </>
+  );
+}
+
+export const Trouble = ({ text }: { text: string }) => (text ? <span class="trouble" role="alert">{text}</span> : null);
+export const alertsCount = (n: number) => `${n} alert${n === 1 ? "" : "s"}`;
+
+/* Of groups and alerts, by their ids: how many alerts fired in each of the last 24 hours. */
+export const useDay = (ids: string[]) =>
+  useOwn<Record<string, number[] | undefined>>(ids.length ? "day?ids=" + ids.slice(0, 200).sort().join(",") : null, 60_000).data ?? {};
+
+export function DayBars({ hours }: { hours: number[] | undefined }) {
+  if (!hours) return <span class="day" />;
+  const most = Math.max(1, ...hours), words = `fired in ${hours.filter(Boolean).length} of the last 24 hours`;
+  return (
+    <svg class="day" viewBox="0 0 72 14" role="img" aria-label={words}>
+      <title>{words}</title>
+      <path d={hours.map((n, i) => `M${i * 3 + 1} 14v-${n ? 4 + Math.round((10 * n) / most) : 1}`).join("")} />
+    </svg>
   );
 }
 

@@ -1,6 +1,8 @@
 /* The address is the state: every page reads it, and changes it by going somewhere. Alertmanager's pages are in the fragment, as
  * its links have been for ten years; Prometheus's are paths, all one level deep. */
 import { useEffect, useState } from "preact/hooks";
+import { fromLabels, quoteRegex, showFilter } from "./matchers";
+import type { Labels } from "./types";
 
 export interface Place {
   page: string;
@@ -11,7 +13,7 @@ export interface Place {
 
 const PATHS: Record<string, string> = {
   query: "query", graph: "query", alerts: "rules", rules: "rules", targets: "targets", "service-discovery": "discovery",
-  config: "config", flags: "flags", status: "status", "tsdb-status": "tsdb", "alertmanager-discovery": "targets",
+  config: "config", flags: "flags", status: "status", "tsdb-status": "tsdb", "alertmanager-discovery": "alertmanagers",
 };
 
 export function placeOf(path: string, search: string, hash: string): Place {
@@ -30,7 +32,7 @@ export function placeOf(path: string, search: string, hash: string): Place {
   const [first, second, third] = where.replace(/\/$/, "").split("/");
   const page = first === "silences" && second ? (second === "new" ? "silence-new" : third === "edit" ? "silence-edit" : "silence")
     : first === "settings" ? "status" : first || "alerts";
-  return { page, arg: second ? decodeURIComponent(second) : "", query, params };
+  return { page, arg: second ?? "", query, params };
 }
 
 /* karma's /?q=alertname=X&q=@receiver=Y */
@@ -40,7 +42,8 @@ function karmaPlace(parts: string[]): Place {
   const receiver = parts.find((p) => p.startsWith("@receiver="))?.slice(10);
   const params = new URLSearchParams();
   if (filter.length) params.set("filter", `{${filter.join(", ")}}`);
-  if (receiver) params.set("receiver", receiver);
+  if (receiver) params.set("receiver", quoteRegex(receiver));
+  if (parts.includes("@state=suppressed")) for (const s of ["active", "silenced", "inhibited", "muted"]) params.set(s, String(s !== "active"));
   return { page: "alerts", arg: "", query: params.toString().replace(/\+/g, "%20"), params };
 }
 
@@ -92,3 +95,5 @@ export function withParams(place: Place, change: Record<string, string | string[
 
 export const alertsLink = (filter: string, more = "") => `#/alerts?filter=${encodeURIComponent(filter)}${more}`;
 export const queryLink = (expr: string, more = "") => `query?g0.expr=${encodeURIComponent(expr)}&g0.tab=graph${more}`;
+export const labelsLink = (page: string, labels: Labels) => `#/${page}?filter=${encodeURIComponent(showFilter(fromLabels(labels)))}`;
+export const ALL_STATES = "&silenced=true&inhibited=true&muted=true";

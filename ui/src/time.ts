@@ -1,15 +1,33 @@
-/* Times are local, 24 hours, with the zone said once a page; durations as Prometheus writes them. */
+/* Times are local or UTC, 24 hours, with the zone said once a page; durations as Prometheus writes them. */
 const two = (n: number) => String(n).padStart(2, "0");
 
+/* The server's clock decides when a silence holds; that of a phone may be off by hours. */
+const SKEW_MS = 30_000;
+let skew = 0;
+export const now = () => Date.now() + skew;
+export function setClock(server: number): void {
+  if (server) skew = Math.abs(server - Date.now()) > SKEW_MS ? server - Date.now() : 0;
+}
+
+export const inUtc = localStorage.getItem("zone") === "UTC";
+export function switchZone(): void {
+  localStorage.setItem("zone", inUtc ? "" : "UTC");
+  location.reload();
+}
+export const zone = () => (inUtc ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone);
+/* A date whose UTC fields are those of the chosen zone. */
+export const shifted = (d: Date) => new Date(d.getTime() - (inUtc ? 0 : d.getTimezoneOffset() * 60_000));
+
 export function clock(at: Date | string | number, seconds = false): string {
-  const d = new Date(at);
-  const now = new Date();
-  const year = now.getFullYear() === d.getFullYear() ? "" : `${d.getFullYear()}-`;
-  const day = now.toDateString() === d.toDateString() ? "" : `${year}${two(d.getMonth() + 1)}-${two(d.getDate())} `;
-  return `${day}${two(d.getHours())}:${two(d.getMinutes())}${seconds ? ":" + two(d.getSeconds()) : ""}`;
+  const d = shifted(new Date(at)), today = shifted(new Date(now()));
+  const date = (x: Date) => `${two(x.getUTCMonth() + 1)}-${two(x.getUTCDate())} `;
+  const day = today.getUTCFullYear() !== d.getUTCFullYear() ? `${d.getUTCFullYear()}-${date(d)}` : date(today) === date(d) ? "" : date(d);
+  return `${day}${two(d.getUTCHours())}:${two(d.getUTCMinutes())}${seconds ? ":" + two(d.getUTCSeconds()) : ""}`;
 }
 export const full = (at: Date | string | number) => new Date(at).toISOString();
-export const zone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
+/* As <input type="datetime-local"> has it, and back. */
+export const toField = (at: number) => full(shifted(new Date(at))).slice(0, 16);
+export const fromField = (text: string) => Date.parse(text + (inUtc ? "Z" : ""));
 
 const UNITS: [string, number][] = [["w", 604800e3], ["d", 86400e3], ["h", 3600e3], ["m", 60e3], ["s", 1e3], ["ms", 1]];
 
@@ -26,8 +44,8 @@ export function span(ms: number): string {
   }
   return out.join("") || "0s";
 }
-export function relative(at: string | number, now = Date.now()): string {
-  const ms = new Date(at).getTime() - now;
+export function relative(at: string | number): string {
+  const ms = new Date(at).getTime() - now();
   return ms > 1000 ? `in ${span(ms)}` : ms > -1000 ? "now" : `${span(-ms)} ago`;
 }
 export function parseSpan(text: string): number | null {

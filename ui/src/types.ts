@@ -31,12 +31,16 @@ export interface Group {
   varying: Record<string, number>; // other labels, and how many values each has
   count: number;
   states: States;
+  severities: string[];
   since: string;
   examples: Alert[];
 }
 export type Acks = Record<string, string>; // silences that are acknowledgements, and who made them
 export interface Groups { groups: Group[]; totals: States; receivers: string[]; acks: Acks }
 export interface GroupAlerts { alerts: Alert[]; total: number; acks: Acks }
+
+export interface Match { count: number; already: number; states: States; groups: { name: string; count: number }[] }
+export type Mutes = Record<string, number | undefined>; // by the id of a silence, or the fingerprint of an alert that inhibits
 
 export interface Matcher { name: string; value: string; isRegex: boolean; isEqual: boolean }
 export interface Silence {
@@ -66,7 +70,7 @@ export interface Replica {
 }
 export interface Cluster { status: string; agree: boolean; replicas: Replica[] }
 
-export interface Event { at: string; kind: string; text: string; ok: boolean; labels: Labels; group?: string; receiver?: string; node?: string }
+export interface Event { at: string; kind: string; text: string; ok: boolean; labels: Labels; groupId?: string; error?: string; receiver?: string; node?: string }
 
 export interface AlertmanagerStatus {
   config: { original: string };

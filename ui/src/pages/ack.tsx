@@ -1,16 +1,21 @@
 /* Acknowledge: "I have it". A silence that ends with what it mutes; whoever dies with it leaves 15 minutes of quiet. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { send } from "../api";
+import { get, send, useChange } from "../api";
 import { remember, remembered } from "../author";
-import type { Acks, Alert, Matcher, Session } from "../types";
+import { filterParams } from "../matchers";
+import { Trouble, alertsCount } from "../parts";
+import { full, now } from "../time";
+import type { Acks, Alert, Match, Matcher, Session } from "../types";
 
 const MINUTES = 15;
 
-function acknowledge(matchers: Matcher[], createdBy: string): Promise<unknown> {
-  const now = Date.now();
-  return send("POST", "api/v2/silences", {
-    matchers, createdBy, comment: "acknowledged", annotations: { until: "resolved" },
-    startsAt: new Date(now).toISOString(), endsAt: new Date(now + MINUTES * 60_000).toISOString(),
+/* Matchers cannot always spell a row. `firing`: how many alerts the row has; nobody else's are made quiet unasked. */
+async function acknowledge(matchers: Matcher[], firing: number, createdBy: string): Promise<void> {
+  if (!matchers.length) throw new Error("these alerts have no label in common: filter or group them first");
+  const others = (await get<Match>("api/v2/tocsin/match?" + filterParams(matchers))).states.active - firing;
+  if (others > 0 && !confirm(`This also mutes ${alertsCount(others)} outside this row.`)) return;
+  await send("POST", "api/v2/silences", {
+    matchers, createdBy, comment: "acknowledged", annotations: { until: "resolved" }, startsAt: full(now() - 60_000), endsAt: full(now() + MINUTES * 60_000),
   });
 }
 
@@ -20,29 +25,20 @@ export function acksOf(alerts: Alert[], acks: Acks): string[] {
   return ids.length && ids.every((x) => x.length) ? [...new Set(ids.flat())] : [];
 }
 
-export function AckButton({ matchers, held, session, done }: { matchers: Matcher[]; held: string[]; session: Session; done: () => void }) {
-  const [error, fail] = useState("");
+export function AckButton({ matchers, firing, held, session, done }: { matchers: Matcher[]; firing: number; held: string[]; session: Session; done: () => void }) {
+  const [act, error] = useChange(done);
   const [asking, ask] = useState(false);
-  const act = async (work: Promise<unknown>) => {
-    try {
-      await work;
-      fail("");
-      done();
-    } catch (e) {
-      fail((e as Error).message);
-    }
-  };
   const tap = () => {
     const author = session.user ?? remembered();
-    if (author) void act(acknowledge(matchers, author));
+    if (author) act(() => acknowledge(matchers, firing, author));
     else ask(true);
   };
   return (
     <>
-      {held.length ? <button onClick={() => void act(Promise.all(held.map((id) => send("DELETE", `api/v2/silence/${id}`))))}>Give back</button>
+      {held.length ? <button onClick={() => act(() => Promise.all(held.map((id) => send("DELETE", `api/v2/silence/${id}`))))}>Give back</button>
         : <button class="primary" data-key="a" title="Quiet until it is resolved" onClick={tap}>Ack</button>}
-      {error && <span class="trouble" role="alert">{error}</span>}
-      {asking && <WhoAreYou close={() => ask(false)} named={(author) => { ask(false); remember(author); void act(acknowledge(matchers, author)); }} />}
+      <Trouble text={error} />
+      {asking && <WhoAreYou close={() => ask(false)} named={(author) => { ask(false); remember(author); act(() => acknowledge(matchers, firing, author)); }} />}
     </>
   );
 }

@@ -1,10 +1,11 @@
 /* What fires, by group: the page where notifications lead. The server sums up; a group that is opened loads its alerts. */
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { get, useLive } from "../api";
-import { equals, filterOf, fromLabels, parseFilter, same, showFilter, showMatcher } from "../matchers";
-import { AnnotationLinks, Empty, Graph, LabelList, Loaded, Outside, Paged, Severity, Text, Time, summaryOf } from "../parts";
-import { type Place, alertsLink, go, withParams } from "../router";
-import type { Acks, Alert, Event, Group, GroupAlerts, Groups, Labels, Matcher, Session, States } from "../types";
+import { useOwn } from "../api";
+import { equals, filterOf, filterParams, fromLabels, parseFilter, quoteRegex, same, showFilter, showMatcher } from "../matchers";
+import { AnnotationLinks, DayBars, Empty, Graph, LabelList, Loaded, Outside, Paged, Severity, Text, Time, alertsCount, summaryOf, useDay } from "../parts";
+import { ALL_STATES, type Place, alertsLink, go, labelsLink, withParams } from "../router";
+import { full, now, relative } from "../time";
+import type { Acks, Alert, Event, Group, GroupAlerts, Groups, Labels, Match, Matcher, Mutes, Session, States } from "../types";
 import { AckButton, acksOf } from "./ack";
 import { SilenceSheet } from "./silence";
 
@@ -12,14 +13,25 @@ const STATES: [keyof States, string, string][] = [
   ["active", "▲", "firing"], ["acknowledged", "◐", "acknowledged"], ["silenced", "◌", "silenced"], ["inhibited", "⊘", "inhibited"], ["muted", "◷", "muted"],
 ];
 const on = (place: Place, state: keyof States) =>
-  place.params.has(state) ? place.params.get(state) !== "false" : state === "active" || state === "acknowledged";
+  place.params.has(state) ? place.params.get(state) !== "false" : place.page === "group" || state === "active" || state === "acknowledged";
 
+const SUMMARY_MAX = 200; // the page of the alert has all of it
 const RANK = ["critical", "page", "error", "warning", "info", "none"];
-const rank = (g: Group) => {
-  const s = g.labels.severity ?? g.common.severity ?? g.examples[0]?.labels.severity ?? "";
-  const at = RANK.indexOf(s.toLowerCase());
-  return (g.states.active ? 0 : 100) + (at < 0 ? 3 : at);
-};
+const rankOf = (severity: string) => (RANK.indexOf(severity.toLowerCase()) + 1 || RANK.indexOf("warning") + 1.5);
+const worstOf = (g: Group) => [...g.severities].sort((a, b) => rankOf(a) - rankOf(b))[0] ?? "";
+const rank = (g: Group) => (g.states.active ? 0 : 100) + rankOf(worstOf(g));
+
+const useLastWords = (query: string | null, every?: number) =>
+  useOwn<{ events: Event[] }>(query && "events?kind=notification&latest=true&" + query, every).data?.events;
+/* What was said of an earlier group with the same labels does not count. */
+const isOf = (e: Event, g: Group) => e.groupId === g.id && (e.at >= g.since || Date.parse(g.since) > now());
+
+/* Matchers to complete the filter with, those of most alerts first. */
+function hintsOf(groups: Group[]): string[] {
+  const counts = new Map<string, number>();
+  for (const g of groups) for (const m of fromLabels({ ...g.labels, ...g.common }).map(showMatcher)) counts.set(m, (counts.get(m) ?? 0) + g.count);
+  return [...counts].sort((a, b) => b[1] - a[1]).map(([m]) => m);
+}
 
 export function AlertsPage({ place, session }: { place: Place; session: Session }) {
   const filter = useMemo(() => filterOf(place.query), [place.query]);
@@ -29,32 +41,43 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   const [sheet, silence] = useState<Matcher[] | null>(null);
   const [open, setOpen] = useState<string | null>(null);
 
-  const ask = new URLSearchParams();
-  for (const m of filter.matchers) ask.append("filter", showMatcher(m));
+  const ask = filterParams(filter.matchers);
   if (receiver) ask.set("receiver", receiver);
   const words = place.params.get("words") ?? "";
   if (words) ask.set("words", words);
   for (const [s] of STATES) ask.set(s, String(on(place, s)));
   if (by) ask.set("by", by.join(","));
-  const live = useLive((signal) => get<Groups>("api/v2/tocsin/groups?" + ask, signal), "groups?" + ask);
+  const live = useOwn<Groups>("groups?" + ask);
 
-  const lost = useLive((signal) => get<{ events: Event[] }>("api/v2/tocsin/events?kind=notification&latest=true&failed=true&limit=500", signal), "lost", 30_000);
-  const lossOf = (g: Group) => lost.data?.events.find((e) => isOf(e, g));
+  const lost = useLastWords("failed=true&limit=500"), told = useLastWords("limit=200");
+  const lossOf = (g: Group) => lost?.find((e) => isOf(e, g));
   const undelivered = (live.data?.groups ?? []).filter(lossOf).reduce((n, g) => n + g.count, 0);
   const onlyLost = place.params.has("undelivered");
+  const groups = (live.data?.groups ?? []).filter((g) => (!onlyLost || lossOf(g)) && (!place.arg || g.id === place.arg))
+    .sort((a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since) || a.id.localeCompare(b.id));
+  const day = useDay(by ? [] : groups.map((g) => g.id));
+  /* A notification's link names only the receiver: what it was told last is opened, and stays so. */
+  const paged = useMemo(() => (receiver ? told?.find((e) => groups.some((g) => isOf(e, g)))?.groupId : undefined), [receiver, !told, !live.data]);
+  const opened = open ?? (groups.length === 1 ? groups[0].id : paged);
+  const [hints, hint] = useState<string[]>([]);
+  useEffect(() => {
+    if (live.data && !words) hint(hintsOf(live.data.groups));
+  }, [live.data]);
+  const receiverName = live.data?.receivers.find((r) => quoteRegex(r) === receiver);
   const total = live.data?.totals.active ?? 0;
   useEffect(() => {
     document.title = (total ? `(${total}) ` : "") + "Alerts · tocsin";
   }, [total]);
 
-  const setFilter = (ms: Matcher[]) => go(withParams(place, { filter: ms.length ? showFilter(ms) : null }));
+  const setFilter = (ms: Matcher[], kept = words) => go(withParams(place, { words: kept, filter: ms.length ? showFilter(ms) : null }));
   const pick = (name: string, value: string, not: boolean) => {
     const m = { ...equals(name, value), isEqual: !not };
     if (!filter.matchers.some((x) => same(x, m))) setFilter([...filter.matchers, m]);
   };
   return (
     <>
-      <FilterBox matchers={filter.matchers} rest={filter.rest} set={setFilter} words={words} find={(w) => go(withParams(place, { words: w }), true)} />
+      <FilterBox matchers={filter.matchers} rest={filter.rest} set={(ms) => setFilter(ms, ms.length > filter.matchers.length ? "" : words)}
+        hints={hints} words={words} find={(w) => go(withParams(place, { words: w }), true)} />
       <div class="tools">
         <div class="states" role="group" aria-label="Shown states">
           {STATES.map(([s, shape, word]) => (
@@ -71,8 +94,8 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
         <label>receiver{" "}
           <select value={receiver} onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}>
             <option value="">all</option>
-            {(live.data?.receivers ?? []).map((r) => <option value={r}>{r}</option>)}
-            {receiver && !live.data?.receivers.includes(receiver) && <option value={receiver}>{receiver}</option>}
+            {(live.data?.receivers ?? []).map((r) => <option value={quoteRegex(r)}>{r}</option>)}
+            {receiver && !receiverName && <option value={receiver}>{receiver}</option>}
           </select>
         </label>
         <label class="by">group by{" "}
@@ -82,19 +105,25 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
       </div>
       <Loaded live={live}>
         {(d) => {
-          const groups = d.groups.filter((g) => !onlyLost || lossOf(g)).sort((a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since));
-          const opened = open ?? (groups.length === 1 ? groups[0].id : "");
+          const hidden = STATES.filter(([s]) => !on(place, s) && d.totals[s]);
           return groups.length ? (
             <ul class="rows">
-              <Paged items={groups} size={50}>
-                {(g) => <GroupRow key={g.id} g={g} lost={lossOf(g)} acks={d.acks} open={opened === g.id} pick={pick} ask={ask}
+              <Paged items={[...groups].sort((a, b) => Number(b.id === paged) - Number(a.id === paged))} size={50}>
+                {(g) => <GroupRow key={g.id} g={g} last={lossOf(g) ?? told?.find((e) => isOf(e, g))} hours={day[g.id]} filter={filter.matchers}
+                  acks={d.acks} open={opened === g.id} pick={pick} ask={ask}
                   toggle={() => setOpen(opened === g.id ? "" : g.id)} silence={silence} session={session} again={live.again} />}
               </Paged>
             </ul>
-          ) : (
+          ) : hidden.length ? (
             <Empty>
-              {filter.matchers.length || receiver || words || onlyLost ? <>Nothing matches. <a href="#/alerts">Show all</a></> : "Nothing fires."}
+              Not shown: {hidden.map(([s, , word]) => `${d.totals[s]} ${word}`).join(", ")}.{" "}
+              <a href={withParams(place, Object.fromEntries(hidden.map(([s]) => [s, "true"])))}>Show them</a>
             </Empty>
+          ) : (
+            <>
+              <Empty>{filter.matchers.length || receiver || words || onlyLost || place.arg ? <>Nothing that matches fires now. <a href="#/alerts">Show all</a></> : "Nothing fires."}</Empty>
+              {(receiverName || place.arg) && <ToldLast query={new URLSearchParams({ receiver: receiverName ?? "", group: place.arg })} />}
+            </>
           );
         }}
       </Loaded>
@@ -103,26 +132,37 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   );
 }
 
-const sameLabels = (a: Labels, b: Labels) => Object.keys(a).length === Object.keys(b).length && Object.entries(a).every(([n, v]) => b[n] === v);
-const isOf = (e: Event, g: Group) => !!e.receiver?.startsWith(g.receiver + "/") && sameLabels(e.labels, g.labels);
-const errorOf = (e: Event) => e.text.slice(e.text.indexOf(": ") + 2);
+/* Who comes late to a notification's link still learns what it was about. */
+function ToldLast({ query }: { query: URLSearchParams }) {
+  const events = useLastWords("limit=5&" + query);
+  return events?.length ? (
+    <section class="card">
+      <h2>The last notifications</h2>
+      {events.map((e) => <p class="head"><Attempt e={e} /> <LabelList labels={e.labels} /> <a href={labelsLink("why", e.labels)}>What became of it</a></p>)}
+    </section>
+  ) : null;
+}
 
-function GroupRow({ g, lost, acks, open, toggle, pick, silence, ask, session, again }: {
-  g: Group; lost: Event | undefined; acks: Acks; open: boolean; toggle: () => void; ask: URLSearchParams; session: Session; again: () => void;
+const Attempt = ({ e }: { e: Event }) => <span class={e.ok ? "dim" : "trouble"}>✉ {e.receiver} <Time at={e.at} /> {e.ok ? "✓" : `✖ ${e.error}`}</span>;
+
+function GroupRow({ g, last, hours, filter, acks, open, toggle, pick, silence, ask, session, again }: {
+  g: Group; last: Event | undefined; hours: number[] | undefined; filter: Matcher[];
+  acks: Acks; open: boolean; toggle: () => void; ask: URLSearchParams; session: Session; again: () => void;
   pick: (n: string, v: string, not: boolean) => void; silence: (ms: Matcher[]) => void;
 }) {
   const all: Labels = { ...g.common, ...g.labels };
   const name = all.alertname ?? Object.values(g.labels)[0] ?? "alerts";
+  const summary = summaryOf(g.annotations) || summaryOf(g.examples[0].annotations);
   const handled = g.states.active === 0;
   const varying = Object.entries(g.varying).sort((a, b) => a[1] - b[1]);
-  const labels = Object.keys(g.labels).length ? g.labels : all;
-  const matchers = Object.entries(labels).map(([n, v]) => equals(n, v));
+  /* The group's labels alone would also mute the alerts of that name on other teams' routes. */
+  const matchers = [...fromLabels({ ...g.labels, ...g.common }), ...filter.filter((m) => !Object.hasOwn(all, m.name))];
   const held = g.states.acknowledged === g.count ? acksOf(g.examples, acks) : [];
   return (
     <li class={`row ${handled ? "handled" : ""} ${open ? "open" : ""}`}>
       <div class="head">
         <button class="name" aria-expanded={open} onClick={toggle}>
-          <Severity labels={{ severity: all.severity ?? g.examples[0]?.labels.severity ?? "" }} /> <b>{name}</b>
+          <Severity labels={{ severity: worstOf(g) }} /> <b>{name}</b>
         </button>
         <LabelList labels={g.labels} pick={pick} skip={["alertname", "severity"]} />
         <span class="count">{g.count}</span>
@@ -130,17 +170,20 @@ function GroupRow({ g, lost, acks, open, toggle, pick, silence, ask, session, ag
           : g.states.acknowledged > 0 && <span title="acknowledged">◐ {g.states.acknowledged}</span>}
         {g.states.silenced > 0 && <span title="silenced">◌ {g.states.silenced}</span>}
         {g.states.inhibited > 0 && <span title="inhibited">⊘ {g.states.inhibited}</span>}
-        <span class="dim">since <Time at={g.since} /></span>
-        {lost ? <span class="trouble">✖ {lost.receiver}: {errorOf(lost)}</span> : <span class="dim">✉ {g.receiver}</span>}
+        {g.states.muted > 0 && <span title="muted by a time interval">◷ {g.states.muted}</span>}
+        <span class="dim">{Date.parse(g.since) > now() ? "from" : "since"} <Time at={g.since} /> ({relative(g.since)})</span>
+        <DayBars hours={hours} />
+        {last && !open ? <Attempt e={last} /> : !ask.has("by") && <span class="dim">for {g.receiver}</span>}
       </div>
       <span class="actions">
-        <AckButton matchers={matchers} held={held} session={session} done={again} />
+        <AckButton matchers={matchers} firing={g.states.active} held={held} session={session} done={again} />
         <button data-key="s" onClick={() => silence(matchers)}>Silence</button>
-        <a class="button" data-key="w" href={`#/why?filter=${encodeURIComponent(showFilter(Object.entries(g.examples[0]?.labels ?? all).map(([n, v]) => equals(n, v))))}`}>Why</a>
+        <a class="button" data-key="w" href={labelsLink("why", Object.keys(all).length ? all : g.examples[0].labels)}>Why</a>
       </span>
       <div class="summary">
-        <Text text={summaryOf(g.annotations) || summaryOf(g.examples[0]?.annotations ?? {})} />{" "}
+        <Text text={summary.length > SUMMARY_MAX ? summary.slice(0, SUMMARY_MAX) + "…" : summary} />{" "}
         <AnnotationLinks annotations={{ ...g.examples[0]?.annotations, ...g.annotations }} />
+        {!open && all.instance && !g.labels.instance && !summary.includes(all.instance) && <span class="dim"> {all.instance}</span>}
         {!open && varying.slice(0, 3).map(([n, count]) => <span class="dim"> {n}: {count}</span>)}
       </div>
       {open && <OpenGroup g={g} ask={ask} pick={pick} silence={silence} session={session} />}
@@ -155,31 +198,43 @@ function OpenGroup({ g, ask, pick, silence, session }: {
   const params = new URLSearchParams(ask);
   params.set("group", g.id);
   params.set("limit", "200");
-  const live = useLive((signal) => get<GroupAlerts>("api/v2/tocsin/alerts?" + params, signal), "alerts?" + params, undefined,
-    JSON.stringify([g.count, g.states]));
-  const expression = new URLSearchParams(g.examples[0]?.generatorURL?.split("?")[1]).get("g0.expr");
+  const live = useOwn<GroupAlerts>("alerts?" + params, undefined, JSON.stringify([g.count, g.states]));
+  const told = useLastWords(ask.has("by") ? null : "group=" + g.id);
+  const day = useDay(live.data?.alerts.map((a) => a.fingerprint) ?? []);
+  const mutes = useOwn<Mutes>("mutes").data;
+  const expression = senderQuery(g.examples[0]).get("g0.expr");
   const columns = Object.entries(g.varying).sort((a, b) => b[1] - a[1]).slice(0, 6).map(([n]) => n).sort();
   return (
     <div class="inside">
       <LabelList labels={g.common} pick={pick} />
-      <Told labels={g.labels} />
+      {g.annotations.summary && g.annotations.description && <p class="description"><Text text={g.annotations.description} /></p>}
+      {told && (
+        <p class="told">
+          {told.map((e) => <Attempt e={e} />)}
+          {told.length === 0 && <span class="dim">No notification of it is known.</span>}
+          <a href={`#/group/${g.id}`}>Link to this group</a>
+        </p>
+      )}
       <Elsewhere labels={{ ...g.common, ...g.labels }} count={g.count} />
       {session.metrics && expression && <Graph expression={expression} fired={new Date(g.examples[0].startsAt).getTime()} />}
       <Loaded live={live}>
         {(d) => (
           <div class="scroll">
-            <table>
-              <thead><tr>{columns.map((c) => <th>{c}</th>)}<th>since</th><th>state</th><th /></tr></thead>
+            <table class="members">
+              <thead><tr>{columns.map((c) => <th>{c}</th>)}<th>since</th><th>last day</th><th>state</th><th /></tr></thead>
               <tbody>
                 {d.alerts.map((a) => (
                   <tr key={a.fingerprint} class={a.status.state === "suppressed" ? "handled" : ""}>
                     {columns.map((c) => <td data-name={c}><button class="cell" onClick={(e) => pick(c, a.labels[c] ?? "", e.altKey)}>{a.labels[c] ?? "–"}</button></td>)}
-                    <td><Time at={a.startsAt} /></td>
-                    <td><AlertState a={a} acks={d.acks} /></td>
+                    <td data-name="since"><Time at={a.startsAt} /></td>
+                    <td><DayBars hours={day[a.fingerprint]} /></td>
+                    <td><AlertState a={a} acks={d.acks} outOfHours={!ask.has("by") && g.states.muted > 0} />
+                      {mutes?.[a.fingerprint] && <>, <a href="#/alerts?active=false&acknowledged=false&inhibited=true">inhibits {alertsCount(mutes[a.fingerprint]!)}</a></>}</td>
                     <td class="actions">
-                      {a.generatorURL && (session.metrics ? <a href={localQuery(a.generatorURL)}>graph</a> : <Outside href={a.generatorURL}>query</Outside>)}
-                      <button onClick={() => silence(Object.entries(a.labels).map(([n, v]) => equals(n, v)))}>Silence</button>
-                      <a href={`#/why?filter=${encodeURIComponent(showFilter(Object.entries(a.labels).map(([n, v]) => equals(n, v))))}`}>Why</a>
+                      <button onClick={() => silence(fromLabels(a.labels))}>Silence</button>
+                      <a class="button" href={labelsLink("why", a.labels)}>Why</a>
+                      <a class="button" href={`#/alert/${a.fingerprint}`}>Details</a>
+                      <Source a={a} session={session} />
                     </td>
                   </tr>
                 ))}
@@ -193,50 +248,43 @@ function OpenGroup({ g, ask, pick, silence, session }: {
   );
 }
 
-/* Who was told of this group, and what went wrong. */
-function Told({ labels }: { labels: Labels }) {
-  const ask = new URLSearchParams([["kind", "notification"], ["latest", "true"], ["limit", "20"], ...Object.entries(labels).map(([n, v]) => ["filter", showMatcher(equals(n, v))])]);
-  const live = useLive((signal) => get<{ events: Event[] }>("api/v2/tocsin/events?" + ask, signal), "told?" + ask);
-  return (
-    <p class="told">
-      {live.data?.events.map((e) => (
-        <span class={e.ok ? "" : "trouble"}>✉ {e.receiver} <Time at={e.at} /> {e.ok ? "✓" : `✖ ${errorOf(e)}`} </span>
-      ))}
-      {live.data?.events.length === 0 && <span class="dim">Nobody was told of it yet.</span>}
-    </p>
-  );
-}
-
 /* What else has the label by which things fail together. */
 function Elsewhere({ labels, count }: { labels: Labels; count: number }) {
   const name = ["cluster", "region", "datacenter", "zone", "environment", "env", "namespace", "instance", "job"].find((n) => labels[n]);
   const filter = name ? showMatcher(equals(name, labels[name])) : "";
   const ask = new URLSearchParams({ filter });
-  const live = useLive(filter ? (signal) => get<{ count: number; already: number; groups: unknown[] }>("api/v2/tocsin/match?" + ask, signal) : null, "match?" + ask);
+  const live = useOwn<Match>(filter && "match?" + ask);
   const more = (live.data?.count ?? 0) + (live.data?.already ?? 0) - count;
   if (more <= 0) return null;
-  return <p><a href={alertsLink(`{${filter}}`, "&silenced=true")}>Also firing with {filter}: {more}</a></p>;
+  return <p><a href={alertsLink(`{${filter}}`, ALL_STATES)}>Also firing with {filter}: {more}</a></p>;
 }
 
-/* The sender's address of the expression, opened here. */
-function localQuery(url: string): string {
-  const at = url.indexOf("?");
-  return at < 0 || !url.includes("g0.expr") ? "query" : "query" + url.slice(at).replace("g0.tab=1", "g0.tab=0");
+const senderQuery = (a: Alert) => new URLSearchParams(a.generatorURL?.split("?")[1]);
+
+/* Where the alert comes from. An expression is opened as a graph around the time when it fired, also here if there is a store. */
+export function Source({ a, session }: { a: Alert; session: Session }) {
+  if (!a.generatorURL?.startsWith("http")) return null;
+  const query = senderQuery(a), end = Date.parse(a.startsAt) + 3600e3;
+  if (!query.has("g0.expr")) return <Outside href={a.generatorURL}>source</Outside>;
+  query.set("g0.tab", "0");
+  query.set("g0.range_input", "2h");
+  if (end < now()) query.set("g0.end_input", full(end).slice(0, 19).replace("T", " "));
+  return session.metrics ? <a href={"query?" + query}>graph</a> : <Outside href={`${a.generatorURL.split("?")[0]}?${query}`}>graph</Outside>;
 }
 
-export function AlertState({ a, acks = {} }: { a: Alert; acks?: Acks }) {
+export function AlertState({ a, acks, outOfHours }: { a: Alert; acks: Acks; outOfHours: boolean }) {
   const s = a.status;
   const ack = acksOf([a], acks);
   if (ack.length) return <>◐ <a href={`#/silences/${ack[0]}`}>{acks[ack[0]]} has it</a></>;
   if (s.silencedBy.length) return <>◌ {s.silencedBy.map((id) => <a href={`#/silences/${id}`}>silenced</a>)}</>;
   if (s.inhibitedBy.length) return <>⊘ <a href={`#/alert/${s.inhibitedBy[0]}`}>inhibited</a></>;
-  if (s.mutedBy?.length) return <>◷ muted by {s.mutedBy.join(", ")}</>;
+  if (outOfHours) return <>◷ muted at this time</>;
   return <>▲ firing</>;
 }
 
 /* Matchers are taken with Enter; where `find` is given, plain words filter while they are typed. */
-export function FilterBox({ matchers, rest, set, words = "", find }: {
-  matchers: Matcher[]; rest: string; set: (ms: Matcher[]) => void; words?: string; find?: (words: string) => void;
+export function FilterBox({ matchers, rest, set, words = "", find, hints = [] }: {
+  matchers: Matcher[]; rest: string; set: (ms: Matcher[]) => void; words?: string; find?: (words: string) => void; hints?: string[];
 }) {
   const [text, type] = useState(rest || words);
   const [bad, complain] = useState("");
@@ -246,7 +294,7 @@ export function FilterBox({ matchers, rest, set, words = "", find }: {
   }, [rest]);
   const isMatcher = /[=!~{]/.test(text);
   useEffect(() => {
-    if (!find || isMatcher || text.trim() === words) return;
+    if (!find || isMatcher || (rest && text === rest) || text.trim() === words) return;
     const timer = setTimeout(() => find(text.trim()), 150);
     return () => clearTimeout(timer);
   }, [text]);
@@ -265,48 +313,9 @@ export function FilterBox({ matchers, rest, set, words = "", find }: {
           <button type="button" aria-label={`Remove ${showMatcher(m)}`} onClick={() => set(matchers.filter((_, k) => k !== i))}>✕</button>
         </span>
       ))}
-      <input type="search" aria-label="Filter" placeholder={find ? "words, or name=value" : "name=value"} value={text} aria-invalid={!!bad} onInput={(e) => type(e.currentTarget.value)} />
+      <input type="search" aria-label="Filter" list="hints" placeholder={find ? "words, or name=value" : "name=value"} value={text} aria-invalid={!!bad} onInput={(e) => type(e.currentTarget.value)} />
+      <datalist id="hints">{hints.filter((h) => h.includes(text)).slice(0, 12).map((h) => <option value={h} />)}</datalist>
       {bad && <span class="trouble" role="alert">{bad}</span>}
     </form>
-  );
-}
-
-/* The history has the labels of what is over. */
-function PastAlert({ fingerprint }: { fingerprint: string }) {
-  const live = useLive((signal) => get<{ events: Event[] }>(`api/v2/tocsin/events?limit=1&fingerprint=${encodeURIComponent(fingerprint)}`, signal), fingerprint);
-  return (
-    <Loaded live={live}>
-      {({ events: [e] }) => !e ? <Empty>No alert has this fingerprint, and none had it as far back as the history goes.</Empty> : (
-        <article class="card">
-          <h1>{e.labels.alertname}</h1>
-          <p>It is over since <Time at={e.at} />.</p>
-          <LabelList labels={e.labels} />
-          <p class="actions"><a class="button" href={`#/why?filter=${encodeURIComponent(showFilter(fromLabels(e.labels)))}`}>Who was told</a>
-            <a class="button" href={`#/history?filter=${encodeURIComponent(showFilter(fromLabels(e.labels)))}`}>What happened</a></p>
-        </article>
-      )}
-    </Loaded>
-  );
-}
-
-/* #/alert/<fingerprint>: one alert, also when it is over. */
-export function AlertPage({ place }: { place: Place }) {
-  const live = useLive((signal) => get<Alert[]>("api/v2/alerts", signal), "alert " + place.arg);
-  return (
-    <Loaded live={live}>
-      {(alerts) => {
-        const a = alerts.find((x) => x.fingerprint === place.arg);
-        if (!a) return <PastAlert fingerprint={place.arg} />;
-        return (
-          <article class="card">
-            <h1><Severity labels={a.labels} /> {a.labels.alertname}</h1>
-            <p><AlertState a={a} /> since <Time at={a.startsAt} />, last heard <Time at={a.updatedAt} ago /></p>
-            <LabelList labels={a.labels} />
-            <dl>{Object.entries(a.annotations).map(([n, v]) => <><dt>{n}</dt><dd><Text text={v} /></dd></>)}</dl>
-            <a class="button" href={alertsLink(showFilter(Object.entries(a.labels).map(([n, v]) => equals(n, v))), "&silenced=true&inhibited=true&muted=true")}>In its group</a>
-          </article>
-        );
-      }}
-    </Loaded>
   );
 }

@@ -1,9 +1,10 @@
 /* What happened: a lane for each name of alert on top, when it fired and who was told; the same in words below. */
+import { useRef } from "preact/hooks";
 import { get, useLive } from "../api";
-import { filterOf, showFilter } from "../matchers";
-import { Empty, Loaded, Time } from "../parts";
+import { filterOf, showFilter, showMatcher } from "../matchers";
+import { Empty, Loaded, Time, Words } from "../parts";
 import { type Place, go, withParams } from "../router";
-import { clock, parseSpan } from "../time";
+import { clock, full, now, parseSpan } from "../time";
 import type { Event } from "../types";
 import { FilterBox } from "./alerts";
 
@@ -26,7 +27,7 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
     else if (e.text.startsWith("fires")) {
       if (!lane.firing.size) lane.since = at;
       lane.firing.add(who);
-    } else {
+    } else if (e.text.startsWith("resolved")) {
       const was = lane.firing.delete(who) || !lane.fires.length;
       if (was && !lane.firing.size) lane.fires.push([lane.since, at]);
     }
@@ -35,18 +36,27 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
   return [...lanes.values()].sort((a, b) => b.fires.length + b.told.length - a.fires.length - a.told.length).slice(0, LANES);
 }
 
-/* What is said again and again is one row. */
+/* What is said again and again of one thing is one row, whatever happens to others in between. */
 function runsOf(events: Event[]): { e: Event; times: number; since: string }[] {
   const runs: { e: Event; times: number; since: string }[] = [];
+  const lastOf = new Map<string, number>();
   for (const e of events) {
-    const last = runs[runs.length - 1];
+    const thing = e.receiver ? e.groupId + e.receiver : JSON.stringify(e.labels);
+    const last = runs[lastOf.get(thing) ?? -1];
     if (last?.e.text === e.text) last.times++, last.since = e.at;
-    else runs.push({ e, times: 1, since: e.at });
+    else lastOf.set(thing, runs.push({ e, times: 1, since: e.at }) - 1);
   }
   return runs;
 }
 
-function Lanes({ events, from, to }: { events: Event[]; from: number; to: number }) {
+function Lanes({ events, from, to, zoom }: { events: Event[]; from: number; to: number; zoom: (from: number, to: number) => void }) {
+  const pressed = useRef(NaN);
+  const timeAt = (e: MouseEvent) => from + ((to - from) * e.offsetX) / (e.currentTarget as Element).clientWidth;
+  const released = (e: MouseEvent) => {
+    const a = pressed.current, b = timeAt(e);
+    pressed.current = NaN;
+    if (Math.abs(a - b) > (to - from) / 200) zoom(Math.min(a, b), Math.max(a, b));
+  };
   const lanes = lanesOf(events, from, to);
   const x = (at: number) => Math.max(0, Math.min(WIDTH, ((at - from) / (to - from)) * WIDTH));
   return (
@@ -56,7 +66,7 @@ function Lanes({ events, from, to }: { events: Event[]; from: number; to: number
           <tr>
             <th>{l.name}</th>
             <td>
-              <svg viewBox={`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none">
+              <svg viewBox={`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none" onMouseDown={(e) => (pressed.current = timeAt(e))} onMouseUp={released}>
                 <rect class="idle" x={0} y={HEIGHT - 2} width={WIDTH} height={1} />
                 {l.fires.map(([a, b]) => <rect class="fires" x={x(a)} y={4} width={Math.max(2, x(b) - x(a))} height={HEIGHT - 6} />)}
                 {l.told.map((t) => <rect class={t.ok ? "told" : "refused"} x={x(t.at) - 1} y={0} width={3} height={HEIGHT}><title>{`${clock(t.at, true)} ${t.text}`}</title></rect>)}
@@ -77,9 +87,11 @@ export function HistoryPage({ place }: { place: Place }) {
   const given = place.params.get("to");
   const ask = new URLSearchParams(place.params);
   ask.delete("span");
+  ask.delete("filter");
+  for (const m of filter.matchers) ask.append("filter", showMatcher(m));
   if (!ask.has("limit")) ask.set("limit", "1000");
   const load = async (signal: AbortSignal) => {
-    const to = given ? Date.parse(given) : Date.now();
+    const to = given ? Date.parse(given) : now();
     const from = Date.parse(place.params.get("from") ?? "") || to - (parseSpan(span) ?? 86400e3);
     ask.set("from", new Date(from).toISOString());
     return { from, to, ...(await get<{ events: Event[] }>("api/v2/tocsin/events?" + ask, signal)) };
@@ -91,22 +103,22 @@ export function HistoryPage({ place }: { place: Place }) {
       <div class="tools">
         {Object.entries(KINDS).map(([k, name]) => <button aria-pressed={kind === k} onClick={() => go(withParams(place, { kind: kind === k ? null : k }))}>{name}</button>)}
         <span class="group" role="group" aria-label="How far back">
-          {SPANS.map((s) => <button aria-pressed={s === span} onClick={() => go(withParams(place, { span: s }))}>{s}</button>)}
+          {SPANS.map((s) => <button aria-pressed={s === span && !given} onClick={() => go(withParams(place, { span: s, from: null, to: null }))}>{s}</button>)}
         </span>
       </div>
       <Loaded live={live}>
         {(d) => d.events.length ? (
           <>
-            <Lanes events={d.events} from={d.from} to={d.to} />
+            <Lanes events={d.events} from={d.from} to={d.to} zoom={(a, b) => go(withParams(place, { from: full(a), to: full(b) }))} />
             <table class="events"><tbody>
               {runsOf(d.events).slice(0, ROWS).map(({ e, times, since }) => (
                 <tr class={e.ok ? "" : "bad"}>
                   <td><Time at={e.at} seconds /></td><td>{e.kind}</td>
-                  <td>{e.text}{times > 1 && <b> {times} times since <Time at={since} seconds /></b>}</td><td class="dim">{e.node}</td>
+                  <td><Words text={e.text} />{times > 1 && <b> {times} times since <Time at={since} seconds /></b>}</td><td class="dim">{e.node}</td>
                 </tr>
               ))}
             </tbody></table>
-            {runsOf(d.events).length > ROWS && <p class="dim">There is more: filter, or look at less time.</p>}
+            {(runsOf(d.events).length > ROWS || d.events.length >= Number(ask.get("limit"))) && <p class="dim">There is more: filter, or look at less time.</p>}
           </>
         ) : <Empty>Nothing happened that matches.</Empty>}
       </Loaded>

@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { type Answer, post1 } from "../api";
 import { Copy, Empty, LabelList, Outside, Time } from "../parts";
 import { type Place, go } from "../router";
-import { parseSpan, span } from "../time";
+import { fromField, now, parseSpan, span, toField } from "../time";
 import type { Exemplar, Histogram, QueryResult, Series } from "../types";
 
 interface Panel { expr: string; tab: string; range: number; end: number | null; step: number | null; stacked: boolean; exemplars: boolean }
@@ -17,7 +17,7 @@ export function panelsOf(params: URLSearchParams): Panel[] {
   for (let i = 0; params.has(`g${i}.expr`) && i < 20; i++) {
     const p = (name: string) => params.get(`g${i}.${name}`);
     panels.push({
-      expr: p("expr") ?? "", tab: tabOf(p("tab")), range: parseSpan(p("range_input") ?? "1h") ?? 60 * MINUTE,
+      expr: p("expr") ?? "", tab: tabOf(p("tab")), range: parseSpan(p("range_input") ?? "1h") || 60 * MINUTE,
       end: utc(p("end_input") ?? p("moment_input")), step: Number(p("res_step") ?? p("step_input")) || null,
       stacked: p("stacked") === "1" || p("display_mode") === "stacked",
       exemplars: p("show_exemplars") === "1",
@@ -59,7 +59,7 @@ function QueryPanel({ p, set, remove }: { p: Panel; set: (to: Partial<Panel>) =>
   const [error, fail] = useState("");
   const [took, time] = useState(0);
   const [turn, again] = useState(0);
-  const end = p.end ?? Date.now();
+  const end = p.end ?? now();
   const step = p.step ?? Math.max(1, Math.round(p.range / 1000 / 250));
   const key = JSON.stringify([p, turn]);
   useEffect(() => {
@@ -98,21 +98,24 @@ function QueryPanel({ p, set, remove }: { p: Panel; set: (to: Partial<Panel>) =>
             <span class="group">
               <button aria-label="Earlier" onClick={() => set({ end: end - p.range / 2 })}>◂</button>
               <button onClick={() => set({ end: null })}>now</button>
-              <button aria-label="Later" disabled={!p.end} onClick={() => set({ end: end + p.range / 2 > Date.now() ? null : end + p.range / 2 })}>▸</button>
+              <button aria-label="Later" disabled={!p.end} onClick={() => set({ end: end + p.range / 2 > now() ? null : end + p.range / 2 })}>▸</button>
             </span>
             <label><input type="checkbox" checked={p.stacked} onChange={() => set({ stacked: !p.stacked })} /> stacked</label>
             <label><input type="checkbox" checked={p.exemplars} onChange={() => set({ exemplars: !p.exemplars })} /> exemplars</label>
             <span class="dim">step {span(step * 1000)}</span>
           </>
         )}
+        {p.tab !== "explain" && <label class="dim">{p.tab === "graph" ? "until" : "at"} <input type="datetime-local" value={p.end ? toField(p.end) : ""}
+          onChange={(e) => set({ end: fromField(e.currentTarget.value) || null })} /></label>}
         {answer && <span class="dim">{(took / 1000).toFixed(2)} s · {count} series</span>}
+        <button disabled={!p.expr} onClick={() => post1<string>("format_query", { query: p.expr }).then((a) => set({ expr: a.data }), (e: Error) => fail(e.message))}>Format</button>
         <Copy text={p.expr}>Copy</Copy>
         {remove && <button onClick={remove}>Remove</button>}
       </div>
       {error && <p class="trouble" role="alert">{error}</p>}
       {[...(answer?.warnings ?? []), ...(answer?.infos ?? [])].map((w) => <p class="warn">{w}</p>)}
       {p.tab === "explain" ? <Explain expr={p.expr} /> : !p.expr ? <Empty>Type an expression, press Enter.</Empty>
-        : result && (p.tab === "graph" ? <Graph series={result.result as Series[]} stacked={p.stacked} exemplars={exemplars} from={end - p.range} to={end} step={step}
+        : result && (p.tab === "graph" ? result.resultType === "matrix" && <Graph series={result.result as Series[]} stacked={p.stacked} exemplars={exemplars} from={end - p.range} to={end} step={step}
           zoom={(a, b) => set({ range: b - a, end: b })} /> : <Table result={result} />)}
     </section>
   );
@@ -178,7 +181,7 @@ function Buckets({ h }: { h: Histogram }) {
   );
 }
 const SeriesName = ({ metric }: { metric: Record<string, string> }) => (
-  <><b>{metric.__name__}</b> <LabelList labels={metric} skip={["__name__"]} /></>
+  <><b>{Object.keys(metric).length ? metric.__name__ : "{}"}</b> <LabelList labels={metric} skip={["__name__"]} /></>
 );
 
 function Graph(props: { series: Series[]; stacked: boolean; exemplars: Exemplar[]; from: number; to: number; step: number; zoom: (a: number, b: number) => void }) {

@@ -1,39 +1,45 @@
 /* Silences: a sheet over any page that shows what it would mute before it does, and the list. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get, send, useLive } from "../api";
+import { get, send, useChange, useLive, useOwn } from "../api";
 import { remember, remembered } from "../author";
-import { filterOf, operator, parseFilter, showFilter, showMatcher } from "../matchers";
-import { Copy, Empty, Loaded, Paged, Text, Time } from "../parts";
-import { type Place, alertsLink, go, withParams } from "../router";
-import { clock, parseSpan, relative, span } from "../time";
-import type { Matcher, Session, Silence } from "../types";
-
-interface Muted { count: number; already: number; groups: { name: string; count: number }[] }
+import { filterOf, filterParams, operator, parseFilter, showFilter, showMatcher } from "../matchers";
+import { Copy, Empty, Loaded, Paged, Text, Time, Trouble, alertsCount } from "../parts";
+import { ALL_STATES, type Place, alertsLink, go, withParams } from "../router";
+import { clock, fromField, full, now, parseSpan, relative, span, toField } from "../time";
+import type { Match, Matcher, Mutes, Session, Silence } from "../types";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
 
 const inShell = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
+const commandOf = (ms: Matcher[], duration: string, comment: string, later: number) =>
+  `tocsinctl silence add -d ${inShell(duration)} -c ${inShell(comment)}${later > now() ? ` --start=${full(later)}` : ""} ${ms.map((m) => inShell(showMatcher(m))).join(" ")}`;
 
 export function SilenceForm({ start, rest = "", session, old, done }: {
   start: { matchers: Matcher[]; comment?: string; duration?: string; author?: string }; rest?: string; session: Session; old?: Silence; done: (id: string) => void;
 }) {
   const [matchers, setMatchers] = useState(start.matchers.map((m) => ({ ...m, used: true })));
   const [text, type] = useState(rest);
-  const [duration, last] = useState(start.duration ?? "2h");
+  const [firstDuration] = useState(start.duration ?? "2h");
+  const [duration, last] = useState(firstDuration);
   const [author, by] = useState(session.user ?? start.author ?? old?.createdBy ?? remembered());
   const [comment, say] = useState(start.comment ?? old?.comment ?? "");
   const [error, fail] = useState("");
-  const [muted, preview] = useState<Muted | Error | null>(null);
+  const [muted, preview] = useState<Match | Error | null>(null);
   const used = matchers.filter((m) => m.used).map(({ used: _, ...m }) => m);
   const key = JSON.stringify(used);
   const ms = parseSpan(duration);
+  const [later, postpone] = useState(old?.status.state === "pending" ? Date.parse(old.startsAt) : 0);
+  const [act, refusal] = useChange();
+  /* An edit that leaves the times alone keeps them, and an acknowledgement stays one. */
+  const sameEnd = old && old.status.state !== "expired" && duration === firstDuration && (old.status.state === "active" || later === Date.parse(old.startsAt));
+  const end = () => (sameEnd ? Date.parse(old.endsAt) : Math.max(later, now()) + (ms ?? 0));
 
   useEffect(() => {
     const abort = new AbortController();
     const timer = setTimeout(() => {
       if (!used.length) return preview(null);
-      const ask = new URLSearchParams(used.map((m) => ["filter", showMatcher(m)]));
-      get<Muted>("api/v2/tocsin/match?" + ask, abort.signal).then(preview, (e: Error) => abort.signal.aborted || preview(e));
+      const ask = filterParams(used);
+      get<Match>("api/v2/tocsin/match?" + ask, abort.signal).then(preview, (e: Error) => abort.signal.aborted || preview(e));
     }, 120);
     return () => {
       clearTimeout(timer);
@@ -51,28 +57,23 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
   const save = async () => {
     if (text.trim()) return fail(`“${text.trim()}” is not taken yet: add it or clear it`);
     if (ms === null || ms <= 0) return fail("how long? 30m, 2h, 1d");
-    const now = new Date();
-    const body = {
-      ...(old ? { id: old.id } : {}), matchers: used, createdBy: author, comment,
-      startsAt: (old && old.status.state !== "expired" ? new Date(old.startsAt) : now).toISOString(),
-      endsAt: new Date(now.getTime() + ms).toISOString(),
-    };
-    try {
-      const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", body);
-      if (!session.user) remember(author);
-      done(silenceID);
-    } catch (e) {
-      fail((e as Error).message);
-    }
+    fail("");
+    const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
+      id: old?.id, matchers: used, createdBy: author, comment: comment || "silenced from the pages",
+      annotations: old && (sameEnd ? old.annotations : withFixedEnd(old)),
+      startsAt: old?.status.state === "active" ? old.startsAt : full(later || now() - 60_000), endsAt: full(end()),
+    });
+    if (!session.user && author !== old?.createdBy) remember(author);
+    done(silenceID);
   };
-  const command = `tocsinctl silence add ${used.map((m) => inShell(showMatcher(m))).join(" ")} -d ${duration} -c ${inShell(comment)}`;
   return (
-    <form class="silence" onSubmit={(e) => { e.preventDefault(); void save(); }}>
+    <form class="silence" onSubmit={(e) => { e.preventDefault(); act(save); }}>
       <div aria-live="polite" class="preview">
         {muted instanceof Error ? <span class="dim">no preview: {muted.message}</span> : muted && (
           <>
-            <b class={muted.count ? "" : "trouble"}>{muted.count ? `Mutes now: ${muted.count} alert${muted.count === 1 ? "" : "s"}` : "Mutes nothing now"}</b>
+            <b class={muted.count ? "" : "trouble"}>{muted.count ? `Mutes now: ${alertsCount(muted.count)}` : "Mutes nothing now"}</b>
             {muted.already > 0 && <span class="dim"> + {muted.already} that are silenced already</span>}
+            {!used.some((m) => m.isEqual && !m.isRegex) && <b class="trouble"> · Broad: no label is matched exactly</b>}
             {muted.groups.slice(0, 5).map((g) => <span class="dim"> · {g.name} {g.count}</span>)}
           </>
         )}
@@ -96,14 +97,17 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
         <legend>For</legend>
         {DURATIONS.map((d) => <button type="button" aria-pressed={d === duration} onClick={() => last(d)}>{d}</button>)}
         <input aria-label="Duration" size={6} value={duration} aria-invalid={ms === null} onInput={(e) => last(e.currentTarget.value)} />
-        {ms !== null && <span class="dim">until {clock(Date.now() + ms)}</span>}
+        {ms !== null && <span class="dim">until {clock(end())}</span>}
+        {old?.status.state !== "active" && (later
+          ? <label>from <input type="datetime-local" required defaultValue={toField(later)} onInput={(e) => postpone(fromField(e.currentTarget.value) || later)} /></label>
+          : <button type="button" onClick={() => postpone(now() + 3600e3)}>Start later</button>)}
       </fieldset>
       <label>By <input required value={author} readOnly={!!session.user} onInput={(e) => by(e.currentTarget.value)} autocomplete="username" /></label>
-      <label class="wide">Comment <input required value={comment} onInput={(e) => say(e.currentTarget.value)} placeholder="what is being done, ticket" /></label>
-      {error && <p class="trouble" role="alert">{error}</p>}
+      <label class="wide">Comment <input value={comment} onInput={(e) => say(e.currentTarget.value)} placeholder="what is being done, ticket" /></label>
+      <Trouble text={error || refusal} />
       <div class="actions">
         <button class="primary" disabled={!used.length}>{old && old.status.state !== "expired" ? "Save" : "Silence"}</button>
-        <Copy text={command}>Copy as a command</Copy>
+        <Copy text={commandOf(used, duration, comment, later)}>Copy as a command</Copy>
       </div>
     </form>
   );
@@ -142,7 +146,7 @@ export function SilencePage({ place, session, edit }: { place: Place; session: S
       {(s) => edit ? (
         <section class="card">
           <h1>Edit silence</h1>
-          <SilenceForm start={{ matchers: s.matchers, duration: leftOf(s) }} old={s} session={session} done={(now) => go(`#/silences/${now}`)} />
+          <SilenceForm start={{ matchers: s.matchers, duration: leftOf(s) }} old={s} session={session} done={(saved) => go(`#/silences/${saved}`)} />
         </section>
       ) : (
         <article class="card">
@@ -151,7 +155,7 @@ export function SilencePage({ place, session, edit }: { place: Place; session: S
           <p><Text text={s.comment} /></p>
           <p>by {s.createdBy}, from <Time at={s.startsAt} /> until <Time at={s.endsAt} /> ({relative(s.endsAt)})</p>
           <Actions s={s} again={live.again} />
-          <a href={alertsLink(showFilter(s.matchers), "&silenced=true&inhibited=true&muted=true")}>What it mutes</a>
+          <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>What it mutes</a>
         </article>
       )}
     </Loaded>
@@ -159,32 +163,26 @@ export function SilencePage({ place, session, edit }: { place: Place; session: S
 }
 
 const leftOf = (s: Silence) => {
-  const left = new Date(s.endsAt).getTime() - Date.now();
+  const left = Date.parse(s.endsAt) - Math.max(now(), Date.parse(s.startsAt));
   return left > 0 ? span(left) : "2h";
 };
 
+const isAck = (s: Silence) => s.annotations?.until === "resolved";
+const withFixedEnd = (s: Silence) => (isAck(s) ? { ...s.annotations, until: undefined } : s.annotations);
+const expire = (s: Silence) => send("DELETE", `api/v2/silence/${s.id}`);
+const extend = (s: Silence, ms: number) =>
+  send("POST", "api/v2/silences", { ...s, status: undefined, updatedAt: undefined, endsAt: full(Date.parse(s.endsAt) + ms) });
+
 function Actions({ s, again }: { s: Silence; again: () => void }) {
-  const [error, fail] = useState("");
-  const act = async (work: Promise<unknown>) => {
-    try {
-      await work;
-      again();
-    } catch (e) {
-      fail((e as Error).message);
-    }
-  };
-  const longer = (ms: number) => {
-    const { status: _, updatedAt: __, ...keep } = s;
-    return send("POST", "api/v2/silences", { ...keep, endsAt: new Date(new Date(s.endsAt).getTime() + ms).toISOString() });
-  };
+  const [act, error] = useChange(again);
   const over = s.status.state === "expired";
   return (
     <span class="actions">
-      {!over && <button onClick={() => void act(longer(3600e3))}>+1h</button>}
-      {!over && <button onClick={() => void act(longer(86400e3))}>+1d</button>}
+      {!over && <button onClick={() => act(() => extend(s, 3600e3))}>+1h</button>}
+      {!over && <button onClick={() => act(() => extend(s, 86400e3))}>+1d</button>}
       <a class="button" href={over ? `#/silences/new?filter=${encodeURIComponent(showFilter(s.matchers))}&comment=${encodeURIComponent(s.comment)}` : `#/silences/${s.id}/edit`}>{over ? "Again" : "Edit"}</a>
-      {!over && <button onClick={() => void act(send("DELETE", `api/v2/silence/${s.id}`))}>End</button>}
-      {error && <span class="trouble" role="alert">{error}</span>}
+      {!over && <button onClick={() => act(() => expire(s))}>End</button>}
+      <Trouble text={error} />
     </span>
   );
 }
@@ -193,9 +191,17 @@ export function SilencesPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
   const words = (place.params.get("words") ?? "").toLowerCase();
   const state = place.params.get("state") ?? "active";
-  const params = new URLSearchParams(filter.matchers.map((m) => ["filter", showMatcher(m)]));
+  const params = filterParams(filter.matchers);
   const live = useLive((signal) => get<Silence[]>("api/v2/silences?" + params, signal), "silences?" + params);
   const has = (s: Silence) => !words || `${s.createdBy} ${s.comment} ${showFilter(s.matchers)}`.toLowerCase().includes(words);
+  const some = (live.data ?? []).filter((s) => s.status.state === state && has(s)).sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
+  const mutes = useOwn<Mutes>("mutes", undefined, String(some.length)).data;
+  const [marks, mark] = useState<string[]>([]);
+  const marked = some.filter((s) => marks.includes(s.id));
+  const [act, error] = useChange(live.again);
+  const each = (work: (s: Silence) => Promise<unknown>) => act(async () => {
+    for (const s of marked) await work(s);
+  });
   return (
     <>
       <div class="tools">
@@ -205,18 +211,34 @@ export function SilencesPage({ place }: { place: Place }) {
         <input type="search" aria-label="Search" placeholder="author, comment, label" value={words} onInput={(e) => go(withParams(place, { words: e.currentTarget.value }), true)} />
         <a class="button primary" href="#/silences/new">New silence</a>
       </div>
+      {state !== "expired" && some.length > 0 && (
+        <div class="tools marked">
+          <button onClick={() => mark(marked.length ? [] : some.map((s) => s.id))}>{marked.length ? `Unmark ${marked.length}` : `Mark all ${some.length}`}</button>
+          {marked.length > 0 && (
+            <>
+              <button onClick={() => each((s) => extend(s, 3600e3))}>Extend by 1h</button>
+              <button onClick={() => each(expire)}>End {marked.length}</button>
+              <Copy text={marked.map((s) => commandOf(s.matchers, leftOf(s), s.comment, Date.parse(s.startsAt))).join("\n")}>Copy as commands</Copy>
+            </>
+          )}
+          <Trouble text={error} />
+        </div>
+      )}
       <Loaded live={live}>
-        {(all) => {
-          const some = all.filter((s) => s.status.state === state && has(s)).sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
+        {() => {
           return some.length ? (
             <ul class="rows">
               <Paged items={some}>
                 {(s) => (
                   <li class="row" key={s.id}>
                     <div class="head">
-                      <span class="when">{state === "expired" ? "ended" : "ends"} <Time at={s.endsAt} ago /></span>
+                      {state !== "expired" && <input type="checkbox" class="name" data-key="x" aria-label={`Mark ${showFilter(s.matchers)}`} checked={marks.includes(s.id)}
+                        onChange={() => mark(marks.includes(s.id) ? marks.filter((id) => id !== s.id) : [...marks, s.id])} />}
+                      <span class="when">{state === "pending" ? <>starts <Time at={s.startsAt} ago /></> : state === "active" && isAck(s) ? "until resolved"
+                        : <>{state === "expired" ? "ended" : "ends"} <Time at={s.endsAt} ago /></>}</span>
                       <a class="labels" href={`#/silences/${s.id}`}>{[...s.matchers].sort((a, b) => a.name.localeCompare(b.name)).map((m) => <span class="label">{showMatcher(m)}</span>)}</a>
                       <span class="dim">{s.createdBy}</span>
+                      {state === "active" && mutes && (mutes[s.id] ? <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>mutes {alertsCount(mutes[s.id]!)}</a> : <span class="warn">mutes nothing now</span>)}
                     </div>
                     <Actions s={s} again={live.again} />
                     <div class="summary"><Text text={s.comment} /></div>

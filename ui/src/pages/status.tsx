@@ -12,7 +12,7 @@ export function StatusPage({ session }: { session: Session }) {
       {session.alerts && <Receivers />}
       {session.alerts && <Alerting />}
       {session.metrics && <Server />}
-      <p><a href="config">Configuration</a> · <a href="flags">Flags</a>{session.metrics && <> · <a href="tsdb-status">TSDB</a></>} · <a href="metrics">Own metrics</a></p>
+      <p><a href="config">Configuration</a>{session.metrics && <> · <a href="flags">Flags</a> · <a href="alertmanager-discovery">Alertmanagers</a> · <a href="tsdb-status">TSDB</a></>} · <a href="metrics">Own metrics</a></p>
     </>
   );
 }
@@ -66,7 +66,7 @@ function Receivers() {
         {() => last.size === 0 ? <p class="dim">Nobody was told anything yet.</p> : (
           <ul class="plain">
             {[...last].sort(([, a], [, b]) => Number(a.ok) - Number(b.ok)).map(([name, e]) => (
-              <li class={e.ok ? "" : "trouble"}><span aria-hidden="true">{e.ok ? "✓" : "✖"}</span> <b>{name}</b> <Time at={e.at} /> {e.ok ? "" : e.text.slice(e.text.indexOf(": ") + 2)}</li>
+              <li class={e.ok ? "" : "trouble"}><span aria-hidden="true">{e.ok ? "✓" : "✖"}</span> <b>{name}</b> <Time at={e.at} /> {e.error}</li>
             ))}
           </ul>
         )}

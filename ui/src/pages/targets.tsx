@@ -98,6 +98,9 @@ function Discovered({ t }: { t: { scrapePool?: string; discoveredLabels: Labels;
 
 export function DiscoveryPage({ place }: { place: Place }) {
   const pool = place.params.get("pool") ?? "";
+  const words = (place.params.get("search") ?? "").toLowerCase(), states = place.params.getAll("state");
+  const has = (t: { discoveredLabels: Labels; labels: Labels | null }) =>
+    (!states.length || states.includes(t.labels ? "active" : "dropped")) && JSON.stringify([t.discoveredLabels, t.labels]).toLowerCase().includes(words);
   const ask = new URLSearchParams(pool ? { scrapePool: pool } : {});
   const live = useLive((signal) => get1<Targets>("targets?" + ask, signal), "discovery?" + ask);
   return (
@@ -105,10 +108,27 @@ export function DiscoveryPage({ place }: { place: Place }) {
       {({ data }) => (
         <>
           <p>{data.activeTargets.length} active, {data.droppedTargets.length} dropped by relabeling</p>
-          <ul class="rows"><Paged items={[...data.droppedTargets.map((t) => ({ ...t, labels: null as Labels | null })), ...data.activeTargets]}>
+          <input type="search" aria-label="Search" placeholder="label or value" value={words} onInput={(e) => go(withParams(place, { search: e.currentTarget.value }), true)} />
+          <ul class="rows"><Paged items={[...data.droppedTargets.map((t) => ({ ...t, labels: null as Labels | null })), ...data.activeTargets].filter(has)}>
             {(t) => <Discovered t={t} />}
           </Paged></ul>
         </>
+      )}
+    </Loaded>
+  );
+}
+
+export function AlertmanagersPage() {
+  const live = useLive((signal) => get1<Record<"activeAlertmanagers" | "droppedAlertmanagers", { url: string }[]>>("alertmanagers", signal), "alertmanagers");
+  return (
+    <Loaded live={live}>
+      {({ data }) => (
+        <section class="card">
+          <h1>Alertmanagers</h1>
+          {data.activeAlertmanagers.length === 0 && <p>Alerts are sent to no other program.</p>}
+          {data.activeAlertmanagers.map((a) => <p>● {a.url}</p>)}
+          {data.droppedAlertmanagers.map((a) => <p class="dim">◌ {a.url}, dropped by relabeling</p>)}
+        </section>
       )}
     </Loaded>
   );
