@@ -10,6 +10,15 @@ static void answer(struct api_ask *q, bool ok)
     q->done(q);
 }
 
+static void answer_with_view(struct alert_thread *t, struct api_ask *q)
+{
+    q->ok = true;
+    if (q->takes_long)
+        reader_thread_hand(t->reader, q);
+    else
+        q->done(q);
+}
+
 void alert_thread_answer_unavailable(struct api_ask *q)
 {
     err_set(&q->err, ERR_UNAVAILABLE, "the server is shutting down");
@@ -49,7 +58,7 @@ void alert_thread_answer_groups(struct alert_thread *t, bool stopping)
         }
         q->now = alert_thread_now(t).wall;
         q->view = dispatch_view(d, q->now, true);
-        answer(q, true);
+        answer_with_view(t, q);
     }
 }
 
@@ -122,7 +131,7 @@ void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q)
         return;
     case API_SILENCES:
         q->silences = silence_store_view(keeper_silences(t->keeper));
-        answer(q, true);
+        answer_with_view(t, q);
         return;
     case API_SILENCE_GET:
         get_silence(t, q);
@@ -144,7 +153,7 @@ void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q)
         q->history = history_log_view(t->history, wire_time_to_ms(q->now));
         for (size_t i = 0; i < q->ways_count; i++)
             look_up_way(t, now, q->ways[i]);
-        answer(q, true);
+        answer_with_view(t, q);
         return;
     case API_COLLECT:
         keeper_collect(t->keeper, now);

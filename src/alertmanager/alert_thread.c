@@ -684,6 +684,7 @@ static void run(void *arg)
     dispatch_set_history(keeper_dispatch(t->keeper), NULL);
     history_log_stop(t->history);
     t->history = NULL;
+    reader_thread_stop(t->reader);
 }
 
 /* Who has the folder, for those who come second. */
@@ -730,8 +731,9 @@ struct alert_thread *alert_thread_start(const struct alert_thread_options *optio
             dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
         if (t->history && hooks->broadcast)
             history_log_on_news(t->history, tell_events, t);
-        if (t->history && thread_start(&t->thread, "alert", run, t, err))
+        if (t->history && (t->reader = reader_thread_start(err)) != NULL && thread_start(&t->thread, "alert", run, t, err))
             return t;
+        reader_thread_stop(t->reader);
         history_log_stop(t->history);
         disk_thread_stop(t->disk);
     }

@@ -9,6 +9,7 @@
 #include "alertmanager/disk_thread.h"
 #include "alertmanager/history_log.h"
 #include "alertmanager/node_cards.h"
+#include "alertmanager/reader_thread.h"
 #include "base/lock.h"
 #include "io/loop.h"
 #include "io/mailbox.h"
@@ -34,6 +35,7 @@ struct alert_thread {
     bool has_upstream; /* members that know nothing of claims, and send and hear the log by chance */
     mono_ms logged_at, show_at; /* the last notification of ours; when they are shown it, before their turn comes. 0: not */
     uint64_t pauses;   /* that the dispatcher knows of */
+    struct reader_thread *reader;
     struct history_log *history;
     struct event_lines events;
     bool begun; /* a configuration has come */

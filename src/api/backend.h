@@ -73,6 +73,7 @@ struct api_way { /* one alert at one of its routes */
 struct api_ask {
     enum api_question what;
     void (*done)(struct api_ask *q);
+    bool takes_long; /* done() does, with groups, silences or the history: it is not called on their owner's thread */
     void *user;
     struct arena *arena; /* for the answer's texts */
     struct wire_time now;

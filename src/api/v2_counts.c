@@ -264,6 +264,7 @@ static bool begin(struct api_call *c, void (*write)(struct counts *s))
     s->write = write;
     s->ids = http_param_get(&c->params, STR("ids"));
     c->ask.state = s;
+    c->ask.takes_long = true;
     return listing_begin(c, &s->l);
 }
 

@@ -3,7 +3,7 @@
  * `receiver` is a name, `group` the id of one.
  * latest=true: of what a group's integration was told, only the last; failed=true: only what did not reach it.
  *
- * A view of the log is walked on the thread of the request; what was asked for is found or the end is reached. */
+ * A view of the log is walked away from the alert thread; what was asked for is found or the end is reached. */
 #include "api/listing_int.h"
 #include "api/time_param.h"
 #include "base/map.h"
@@ -226,5 +226,6 @@ void api_get_events(struct api_call *c)
         return;
     }
     c->ask.state = ev;
+    c->ask.takes_long = true;
     api_ask(c, API_HISTORY, history_done);
 }

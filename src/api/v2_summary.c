@@ -497,6 +497,7 @@ static void ask(struct api_call *c, struct summary *s, void (*done)(struct summa
         if (one.n)
             s->words[s->words_count++] = one;
     c->ask.state = s;
+    c->ask.takes_long = true;
     if (listing_param_id(c, STR("fingerprint"), &s->wanted_alert) && listing_begin(c, &s->l))
         api_ask(c, API_GROUPS, view_came);
 }

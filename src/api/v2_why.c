@@ -19,6 +19,7 @@
 struct said { /* to one integration, by the history; at == 0: no such event */
     struct str name; /* "pager/webhook[0]" */
     struct history_event sent, refused;
+    wall_ms first_sent;        /* since the alert came */
     struct history_event twin; /* just before `sent`, by another replica */
 };
 struct way {
@@ -192,16 +193,19 @@ static void find_ways(struct why *w, struct subject *s)
 
 static struct history_event kept_event(struct why *w, const struct history_event *e)
 {
-    return (struct history_event){ .at = e->at, .count = e->count, .text = arena_str(w->l.arena, e->text), .node = arena_str(w->l.arena, e->node) };
+    return (struct history_event){ .at = e->at, .count = e->count, .seconds = e->seconds,
+                                   .text = arena_str(w->l.arena, e->text), .node = arena_str(w->l.arena, e->node) };
 }
 
 /* Events come newest first. */
-static void hear(struct why *w, struct way *way, const struct history_event *e)
+static void hear(struct why *w, const struct subject *s, struct way *way, const struct history_event *e)
 {
     for (size_t i = 0; i < way->ask.logged_count; i++) {
         struct said *t = &way->said[i];
         if (!str_eq(t->name, e->receiver))
             continue;
+        if (e->kind == HISTORY_SENT && !s->began)
+            t->first_sent = e->at;
         struct history_event *last = e->kind == HISTORY_SENT ? &t->sent : &t->refused;
         if (!last->at)
             *last = kept_event(w, e);
@@ -224,7 +228,7 @@ static void read_history(struct why *w, struct history_view *history)
                 s->was_muted = kept_event(w, &e);
             for (size_t i = 0; (s->row || e.at <= s->over) && i < s->ways_count; i++)
                 if (str_eq(s->ways[i].key, e.group))
-                    hear(w, &s->ways[i], &e);
+                    hear(w, s, &s->ways[i], &e);
         }
 }
 
@@ -261,8 +265,10 @@ static enum fate fate_of(const struct subject *s, const struct way *way, size_t 
         return refused && t->refused.at > logged->at ? NOT_REACHED : logged->has_alert ? TOLD : NOT_TOLD;
     if (logged->has_alert && logged->at >= s->starts)
         return TOLD;
+    if (t->first_sent && (!s->was_muted.at || t->first_sent <= history_happened_at(&s->was_muted)))
+        return TOLD;
     if (t->sent.at && t->sent.at >= s->starts)
-        return s->was_muted.at || t->sent.at < s->began ? GROUP_TOLD : TOLD;
+        return GROUP_TOLD;
     return refused ? NOT_REACHED : NOT_TOLD;
 }
 
@@ -552,6 +558,7 @@ void api_get_why(struct api_call *c)
         return;
     }
     c->ask.state = w;
+    c->ask.takes_long = true;
     if (listing_begin(c, &w->l))
         api_ask(c, API_GROUPS, groups_done);
 }

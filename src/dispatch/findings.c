@@ -10,14 +10,16 @@ void dispatch_set_history(struct dispatch *d, struct history *h)
     d->history = h;
 }
 
-/* In words; empty: by nothing any more. */
-static struct str muted_by(struct dispatch *d, const struct group *g, struct alert_slot *s)
+/* In words; empty: by nothing any more. *since: the earliest that it can have begun. */
+static struct str muted_by(struct dispatch *d, const struct group *g, struct alert_slot *s, struct wire_time *since)
 {
     fingerprint source;
     struct str id;
+    *since = s->value->starts_at;
     buf_reset(&d->text);
     if (silencer_query(d->silencer, d->wall, s, &id, 1)) {
         const struct silence *silence = silencer_get(d->silencer, id);
+        *since = silence->starts_at;
         buf_printf(&d->text, "by silence %.*s of %.*s", STR_ARG(id), STR_ARG(silence->created_by));
     } else if (inhibitor_query(d->inhibitor, d->wall, s, &source)) {
         const struct alert_slot *by = alert_store_get(d->alerts, source);
@@ -57,8 +59,9 @@ void dispatch_tell_findings(struct dispatch *d, const struct group *g, const str
             add(d, s, (struct history_event){ .kind = HISTORY_FIRING });
         if (last == HISTORY_MUTED || !(alerts[i].muted || g->muted_by_count) || muted++ >= MUTED_MAX)
             continue;
-        struct str by = muted_by(d, g, s);
+        struct wire_time since;
+        struct str by = muted_by(d, g, s, &since);
         if (by.n)
-            add(d, s, (struct history_event){ .kind = HISTORY_MUTED, .text = by });
+            add(d, s, (struct history_event){ .kind = HISTORY_MUTED, .text = by, .seconds = (double)wire_time_sub_ns(d->wall, since) / 1e9 });
     }
 }

@@ -29,7 +29,7 @@ enum history_kind {
     HISTORY_SILENCE_OVER,
     HISTORY_JOINED, /* text: a member's name */
     HISTORY_LEFT,
-    HISTORY_MUTED, /* labels; text: by what. The first time in an alert's life that a flush leaves it out */
+    HISTORY_MUTED, /* labels; text: by what; seconds: for how long at most. When a flush first leaves the alert out */
     HISTORY_KINDS,
 };
 struct history_event {
@@ -41,7 +41,7 @@ struct history_event {
     uint64_t count;
     double seconds;
 };
-/* Of HISTORY_FIRING and HISTORY_RESOLVED: when the alert began or ended. */
+/* Of an event about an alert: when it began, ended, or may first have been muted. */
 static inline wall_ms history_happened_at(const struct history_event *e)
 {
     return e->seconds * 1000 < (double)e->at ? e->at - (wall_ms)(e->seconds * 1000) : e->at;

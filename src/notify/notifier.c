@@ -305,6 +305,8 @@ static void run_cancelled(struct stage_call *c, struct run *r, enum send_reason 
         notify_flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
                     STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
                     (unsigned)r->attempts + 1, STR_ARG(last));
+        if (reason == SEND_REASON_DEADLINE && !r->last_error.n) /* a receiver that hangs: no retry has told of it */
+            notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, STR("no answer in time"));
         notify_count_failed(c->nt, r, r->last_error.n ? r->reason : reason);
     } else {
         notify_flush_error(r->flush, "%s", context);

@@ -159,6 +159,12 @@ def an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
     b.load(w.port, link)
     b.see("The last notifications", "db+(eu)/webhook[0]")
     b.shot("late to the link")
+    post_alerts(w.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
+    b.load(w.port, "#/alert/" + [g for g in w.groups(w.a, "Mixed")["groups"] if len(g["labels"]) == 1][0]["examples"][0]["fingerprint"])
+    b.driver.execute_script("window.confirm = (question) => document.body.append(question)")
+    b.press("button", "Ack")
+    b.see("also mutes 1 alert")
+    assert not silences_of(w, "Mixed")
 
 
 @in_browser

@@ -1,6 +1,7 @@
 """Why was somebody told, or nobody: nine alerts, each with its own fate, asked over the API and by tocsinctl; also after kill -9, and of a
 replica that did not send. And what replicas know of each other."""
 import pathlib
+import socket
 
 from cluster_lib import Cluster
 from harness import *
@@ -122,6 +123,13 @@ def the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out():
     wait_for("its end", lambda: [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")] != ["fires"], 30)
 
 
+def a_receiver_that_hangs_was_not_reached():
+    with socket.create_server(("127.0.0.1", 0)) as mute:
+        s = Server(config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/"))
+        post_alerts(s.port, alert("Dead"))
+        wait_for("the reason", lambda: "dead/webhook[0] was not reached" in why(s.port, "Dead")["answer"], 60, 0.2)
+
+
 def a_torn_end_of_the_file_costs_nothing_that_comes_later():
     s = Server(config(strict_sink()))
     for host in ("before", "after"):
@@ -220,15 +228,17 @@ def an_acknowledgement_ends_with_its_alert():
     s = Server((config(sink)).replace("group_interval: 1s", "group_interval: 3s"))
     firing = lambda: get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DTold")
     post_alerts(s.port, alert("Told"))
-    wait_for("the notification", sink.bodies)
+    true_reason(s.port, "Told", FATES["Told"])
     ack = silence({"alertname": "Told"}, author="ann", ends=time.time() + 900)
     id = post_silence(s.port, {**ack, "annotations": {"until": "resolved"}})
     wait_for("the alert to be acknowledged", lambda: firing()["totals"]["acknowledged"] == 1 and firing()["acks"] == {id: "ann"})
     assert "acknowledgement" in why(s.port, "Told")["answer"]
+    on_disk(s, b"by silence")
     post_alerts(s.port, alert("Told", ends=time.time()))
     wait_for("its end", lambda: get_json(s.port, f"/api/v2/silence/{id}")["status"]["state"] == "expired")
     wait_for("the good news", lambda: [b["status"] for b in sink.bodies()] == ["firing", "resolved"])
     assert "It was resolved" in why(s.port, "Told")["answer"], why(s.port, "Told")
+    true_reason(s.port, "Told", "of ann. pager/webhook[0] was told")
 
 
 def one_that_never_met_its_peers_says_so():
@@ -253,4 +263,4 @@ main([each_fate_has_its_true_reason_also_after_a_kill, what_happened_is_told_new
       an_acknowledgement_ends_with_its_alert, that_its_group_was_told_does_not_mean_that_an_alert_was,
       the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out, a_torn_end_of_the_file_costs_nothing_that_comes_later,
       labels_steer_no_terminal_and_hide_no_group, replicas_that_did_not_hear_each_other_are_why_it_was_told_twice,
-      alerts_are_counted_by_hour_route_and_muter])
+      alerts_are_counted_by_hour_route_and_muter, a_receiver_that_hangs_was_not_reached])

@@ -1,6 +1,6 @@
 /* The frame: who runs, where one is, how to go elsewhere. Pages that need a chart or an editor are loaded when they are opened. */
 import { type ComponentType, render } from "preact";
-import { useEffect, useErrorBoundary, useState } from "preact/hooks";
+import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { get, useLive } from "./api";
 import { Empty, Loaded } from "./parts";
 import { AlertPage } from "./pages/alert";
@@ -114,9 +114,13 @@ function Theme() {
 /* Do all replicas agree? Named here on every page: who does not answer, or differs. */
 function Replicas() {
   const { data, error } = useLive((signal) => get<Cluster>("api/v2/tocsin/cluster", signal), "cluster", 5_000);
+  /* A new silence takes a moment to reach all: they differ when they do so twice in a row. */
+  const looks = useRef<(Cluster | undefined)[]>([]);
+  if (looks.current[0] !== data) looks.current = [data, looks.current[0]];
   if (error) return <span class="pill trouble"><span aria-hidden="true">✖</span> no answer</span>;
   if (!data || (data.agree && data.replicas.length < 2)) return null;
   const odd = data.replicas.filter((r) => r.troubles.length);
+  if (odd.length && looks.current[1]?.agree && odd.every((r) => r.troubles.join() === "has other silences")) return <a class="pill" href="#/status">replicas catch up</a>;
   return odd.length ? <a class="pill trouble" href="#/status"><span aria-hidden="true">✖</span> {odd[0].name || "this replica"} {odd[0].troubles[0]}{odd.length > 1 && `, ${odd.length - 1} more`}</a>
     : <a class="pill" href="#/status"><span aria-hidden="true">●</span> {data.replicas.length} replicas agree</a>;
 }
