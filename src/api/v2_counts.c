@@ -154,7 +154,7 @@ static void raise_bars(struct day *d, uint64_t id, uintptr_t hours)
 {
     struct bars *b = map64_get(&d->wanted, id);
     for (size_t i = 0; b && i < HOURS; i++)
-        b->hours[i] += hours >> i & 1;
+        b->hours[i] += (uint32_t)(hours >> i & 1);
 }
 
 static void count_hours(struct day *d, fingerprint fp, struct labels ls, uintptr_t hours)
