@@ -1,6 +1,6 @@
 /* What fires, by group: the page where notifications lead. The server sums up; a group that is opened loads its alerts. */
-import { useEffect, useMemo, useState } from "preact/hooks";
-import { useOwn } from "../api";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { get, useLive, useOwn } from "../api";
 import { equals, filterOf, filterParams, fromLabels, parseFilter, quoteRegex, same, showFilter, showMatcher } from "../matchers";
 import { AnnotationLinks, DayBars, Empty, Graph, LabelList, Loaded, Outside, Paged, Severity, Text, Time, alertsCount, summaryOf, useDay } from "../parts";
 import { ALL_STATES, type Place, alertsLink, go, labelsLink, withParams } from "../router";
@@ -21,8 +21,9 @@ const rankOf = (severity: string) => (RANK.indexOf(severity.toLowerCase()) + 1 |
 const worstOf = (g: Group) => [...g.severities].sort((a, b) => rankOf(a) - rankOf(b))[0] ?? "";
 const rank = (g: Group) => (g.states.active ? 0 : 100) + rankOf(worstOf(g));
 
-const useLastWords = (query: string | null, every?: number) =>
-  useOwn<{ events: Event[] }>(query && "events?kind=notification&latest=true&" + query, every).data?.events;
+const lastWords = async (query: string, signal: AbortSignal) =>
+  (await get<{ events: Event[] }>("api/v2/tocsin/events?kind=notification&latest=true&" + query, signal)).events;
+const useLastWords = (query: string | null) => useLive(query ? (signal) => lastWords(query, signal) : null, query ?? "").data;
 /* What was said of an earlier group with the same labels does not count. */
 const isOf = (e: Event, g: Group) => e.groupId === g.id && (e.at >= g.since || Date.parse(g.since) > now());
 
@@ -49,7 +50,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   if (by) ask.set("by", by.join(","));
   const live = useOwn<Groups>("groups?" + ask);
 
-  const lost = useLastWords("failed=true&limit=500"), told = useLastWords("limit=200");
+  const [lost, told] = useLive((signal) => Promise.all([lastWords("failed=true&limit=500", signal), lastWords("limit=200", signal)]), "told").data ?? [];
   const lossOf = (g: Group) => lost?.find((e) => isOf(e, g));
   const undelivered = (live.data?.groups ?? []).filter(lossOf).reduce((n, g) => n + g.count, 0);
   const onlyLost = place.params.has("undelivered");
@@ -59,10 +60,9 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   /* A notification's link names only the receiver: what it was told last is opened, and stays so. */
   const paged = useMemo(() => (receiver ? told?.find((e) => groups.some((g) => isOf(e, g)))?.groupId : undefined), [receiver, !told, !live.data]);
   const opened = open ?? (groups.length === 1 ? groups[0].id : paged);
-  const [hints, hint] = useState<string[]>([]);
-  useEffect(() => {
-    if (live.data && !words) hint(hintsOf(live.data.groups));
-  }, [live.data]);
+  const unsearched = useRef<Group[]>([]);
+  if (live.data && !words) unsearched.current = live.data.groups;
+  const hints = useMemo(() => hintsOf(unsearched.current), [unsearched.current]);
   const receiverName = live.data?.receivers.find((r) => quoteRegex(r) === receiver);
   const total = live.data?.totals.active ?? 0;
   useEffect(() => {
