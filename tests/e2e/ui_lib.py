@@ -1,5 +1,6 @@
 """A browser, and what it looks at: two replicas with both halves, a receiver that answers and one that refuses, a target that is gone.
 They are started once; each journey has labels of its own. Screenshots go to build/ui-shots: look at them."""
+import atexit
 import http.client
 import http.server
 import os
@@ -127,6 +128,7 @@ class Browser:
             options.add_argument(a)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
         self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service("/usr/bin/chromedriver"), options=options)
+        atexit.register(self.driver.quit)
         self.driver.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
         self.phone(False)
         os.makedirs(SHOTS, exist_ok=True)
