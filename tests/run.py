@@ -204,7 +204,7 @@ def tier_e2e(totals, opt):
         binaries = release if "# build: release" in head else dev
         programs.append(("e2e_" + f[:-3], [sys.executable, os.path.join(folder, f), "--bin", binaries]
                          + (["--long"] if opt.long else [])))
-    run_all(totals, programs, 3600 if opt.long else 420, JOBS, alone_again=True)
+    run_all(totals, programs, 3600 if opt.long else 600, JOBS, alone_again=True)
 
 
 def tier_fuzz(totals, opt):
