@@ -83,12 +83,21 @@ static bool tsdb_check(struct binding *b, void *object, struct err *err)
 static const struct bind_type tsdb_bind =
     BIND_TYPE("config.plain", struct tsdb_config, tsdb_fields, .title = "tsdb", .check = tsdb_check);
 
+/* Their room is made at once, and a reload must not end the process for want of it. */
+static bool exemplars_check(struct binding *b, void *object, struct err *err)
+{
+    enum { EXEMPLARS_MAX = 100000000 };
+    const struct exemplars_config *c = object;
+    (void)b;
+    return c->max_exemplars.v <= EXEMPLARS_MAX || err_set(err, ERR_LIMIT, "max_exemplars must be at most %d", EXEMPLARS_MAX);
+}
+
 static const struct bind exemplars_fields[] = {
     BIND_OPT_I64(struct exemplars_config, max_exemplars, "max_exemplars", "How many exemplars are kept.",
                  .go_type = "int64"),
 };
 static const struct bind_type exemplars_bind =
-    BIND_TYPE("config.ExemplarsConfig", struct exemplars_config, exemplars_fields, .title = "exemplars");
+    BIND_TYPE("config.ExemplarsConfig", struct exemplars_config, exemplars_fields, .title = "exemplars", .check = exemplars_check);
 
 static const struct bind storage_fields[] = {
     BIND_POINTER(struct storage_config, tsdb, "tsdb", "The time series database.", &tsdb_bind),

@@ -24,7 +24,6 @@
 
 #define WATCH_MS          100
 #define QUERY_STACK_BYTES ((size_t)8 << 20) /* expressions nest up to 1000 deep; touched lazily */
-#define CONCURRENCY_MAX   1024
 
 struct query_thread {
     struct thread thread;
@@ -278,7 +277,7 @@ bool queries_start(const struct queries_options *o, struct queries **out, struct
     struct queries *s = MEM_NEW(struct queries);
     pthread_condattr_t attr;
     s->o = *o;
-    s->o.concurrency = o->concurrency < 1 ? 1 : o->concurrency > CONCURRENCY_MAX ? CONCURRENCY_MAX : o->concurrency;
+    s->o.concurrency = o->concurrency < 1 ? 1 : o->concurrency > QUERIES_RUNNING_MAX ? QUERIES_RUNNING_MAX : o->concurrency;
     s->threads = mem_alloc_array(s->o.concurrency + s->o.rule_threads, sizeof *s->threads);
     lock_init(&s->lock);
     pthread_condattr_init(&attr);

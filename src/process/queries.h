@@ -17,6 +17,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#define QUERIES_RUNNING_MAX 1024 /* of people, whatever `concurrency` says */
+
 struct queries;
 struct queries_options {
     size_t concurrency, rule_threads;

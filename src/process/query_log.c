@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "io/clock_io.h"
 #include "promql/active_log.h"
+#include "process/queries.h"
 
 struct query_log_stats {
     struct gauge enabled;
@@ -62,6 +63,7 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots, str
     struct err err = { 0 };
     l->fs = fs;
     lock_init(&l->lock);
+    slots = slots < 2 * QUERIES_RUNNING_MAX ? slots : 2 * QUERIES_RUNNING_MAX; /* the rest is for rules */
     if (!active_log_open(fs, dir, slots, tell_left_query, NULL, &l->active, &err))
         log_error("Error opening the log of active queries", LOG_ERR(&err));
     metric_stats_init(metrics, ARRAY_LEN(metrics), &l->stats);

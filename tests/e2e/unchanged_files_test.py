@@ -136,6 +136,15 @@ def a_file_needs_no_job():
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
+def numbers_meant_as_no_limit_end_nothing():
+    server = Server("scrape_configs: []", extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle",
+                                                 "--enable-feature=exemplar-storage", f"--query.max-concurrency={2 ** 63 - 1}"])
+    with open(server.config_path, "w", encoding="utf-8") as f:
+        f.write("storage: {exemplars: {max_exemplars: %d}}" % (2 ** 63 - 1))
+    status, _, body = call(server.port, "POST", "/-/reload")
+    assert status == 500 and b"max_exemplars must be at most" in body, body
+
+
 def a_default_regex_is_not_shown():
     s = Scraped(b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]")
     assert "regex" not in s.ask("status/config")["yaml"]  # keepequal could not be loaded with it
@@ -173,4 +182,4 @@ if __name__ == "__main__":
           a_native_histogram_has_the_exemplars_of_its_classic_buckets, empty_buckets_and_families_do_not_count,
           extra_metrics_end_when_they_are_switched_off, a_default_regex_is_not_shown, a_rule_over_its_limit_makes_no_series,
           merges_of_rule_files_bring_what_is_missing, templates_see_histograms, a_file_needs_no_job,
-          comments_are_read_again_in_another_format])
+          comments_are_read_again_in_another_format, numbers_meant_as_no_limit_end_nothing])
