@@ -4,6 +4,7 @@
 #define TOCSIN_REMOTE_REMOTE_CONFIG_H
 
 #include "http/client_config.h"
+#include "http/cloud_token.h"
 #include "http/sigv4_config.h"
 #include "model/relabel.h"
 #include "yaml/bind.h"
@@ -18,18 +19,6 @@ struct remote_metadata_config {
     int64_t send_interval_ms, max_samples_per_send;
 };
 
-/* How tokens of Microsoft Entra are got: exactly one of the pointers is set. */
-struct azuread_identity {
-    struct str client_id, tenant_id;
-    struct str client_secret;                                                /* oauth */
-    struct str token_file_path;                                              /* workload_identity */
-    struct str certificate_path, certificate_key_path, certificate_password; /* certificate */
-    bool send_certificate_chain;
-};
-struct azuread_config {
-    struct azuread_identity *managed_identity, *workload_identity, *oauth, *sdk, *certificate;
-    struct str cloud, scope;
-};
 struct google_iam_config {
     struct str credentials_file; /* empty: the default credentials */
 };

@@ -5,10 +5,10 @@
 #include "base/mem.h"
 #include "crypto/aead.h"
 #include "http/aws.h"
+#include "http/cloud_token.h"
 #include "http/oauth.h"
 #include "io/clock_io.h"
 #include "io/env.h"
-#include "remote/send/token_int.h"
 #include "wire/base64.h"
 
 #define FILE_BYTES_MAX (1u << 20)
@@ -202,8 +202,9 @@ static bool begin_token(struct sign_in *s, struct err *err)
     hex_encode(str_of((const char *)random, sizeof random), &id);
     const struct token_world w = { &s->memory, clock_wall(), arena_str(&s->memory, buf_view(&id)), s, environment, read_file };
     buf_deinit(&id);
-    if (!(s->config->azuread ? token_request_azure(&w, s->config->azuread, &q, err)
-                             : token_request_google(&w, s->config->google_iam, &q, err)))
+    const struct google_identity google = { .scope = STR("https://www.googleapis.com/auth/monitoring.write"),
+                                            .credentials_file = s->config->google_iam ? s->config->google_iam->credentials_file : STR_EMPTY };
+    if (!(s->config->azuread ? token_request_azure(&w, s->config->azuread, &q, err) : token_request_google(&w, &google, &q, err)))
         return true;
     if (q.form.n)
         s->headers[n++] = (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };

@@ -1,11 +1,11 @@
-/* remote/send: who is asked for a token, and how. */
+/* Who is asked for a token, and how. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "remote/send/token_int.h"
+#include "http/cloud_token.h"
 
 static struct str nothing(void *arg, const char *name)
 {
@@ -55,7 +55,7 @@ static void google_is_asked_by_what_the_file_says(void **state)
     struct err err = { 0 };
     struct str user = STR("{\"type\":\"authorized_user\",\"client_id\":\"c\",\"client_secret\":\"s\",\"refresh_token\":\"r\"}");
     struct str odd = STR("{\"type\":\"external_account\"}");
-    const struct google_iam_config c = { STR("file") };
+    const struct google_identity c = { .credentials_file = STR("file") };
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
     struct token_world w = world(&a, &user);
@@ -66,7 +66,7 @@ static void google_is_asked_by_what_the_file_says(void **state)
     assert_true(str_contains(err_text(&err), STR("external_account")));
     w = world(&a, NULL);
     assert_false(token_request_google(&w, &c, &q, &err));
-    assert_true(token_request_google(&w, &(struct google_iam_config){ 0 }, &q, &err));
+    assert_true(token_request_google(&w, &(struct google_identity){ 0 }, &q, &err));
     assert_true(q.machine);
     arena_deinit(&a);
 }

@@ -1,11 +1,10 @@
-/* What is asked is decided here from texts and a time; sign_in_io.c asks. */
-#include "remote/send/token_int.h"
+#include "http/cloud_token.h"
 
 #include "crypto/hash.h"
 #include "crypto/rsa.h"
-#include "discovery/js.h"
 #include "http/oauth.h"
 #include "http/url.h"
+#include "json/reader.h"
 #include "json/writer.h"
 #include "wire/base64.h"
 
@@ -220,8 +219,6 @@ bool token_request_azure(const struct token_world *w, const struct azuread_confi
 
 /* ---- Google ---- */
 
-#define SCOPE "https://www.googleapis.com/auth/monitoring.write"
-
 /* The credentials file that is configured, else that of the environment or of gcloud; empty: there is none. */
 static bool find_file(const struct token_world *w, struct str path, struct str *text, struct err *err)
 {
@@ -238,41 +235,74 @@ static bool find_file(const struct token_world *w, struct str path, struct str *
     return false;
 }
 
-static bool write_form(const struct token_world *w, const json_t *file, struct token_request *q, struct err *err)
+struct google_file {
+    struct str type, token_uri, client_email, private_key_id, private_key, client_id, client_secret, refresh_token;
+};
+
+static bool read_credentials(struct arena *a, struct str text, struct google_file *f, struct err *err)
 {
-    struct str type = js_str(file, "type"), scope = STR(SCOPE), url = js_str(file, "token_uri");
+    const struct {
+        const char *key;
+        struct str *into;
+    } members[] = {
+        { "type", &f->type }, { "token_uri", &f->token_uri }, { "client_email", &f->client_email },
+        { "private_key_id", &f->private_key_id }, { "private_key", &f->private_key }, { "client_id", &f->client_id },
+        { "client_secret", &f->client_secret }, { "refresh_token", &f->refresh_token },
+    };
+    struct json_reader r;
+    struct str key;
+    for (size_t i = 0; i < ARRAY_LEN(members); i++)
+        *members[i].into = STR_EMPTY;
+    json_reader_init(&r, text, a);
+    jr_object(&r);
+    while (jr_member(&r, &key)) {
+        size_t i = 0;
+        while (i < ARRAY_LEN(members) && !str_eq(key, str_c(members[i].key)))
+            i++;
+        if (i < ARRAY_LEN(members) && jr_peek(&r) == JR_STRING)
+            jr_str(&r, members[i].into);
+        else
+            jr_skip(&r);
+    }
+    return jr_finish(&r, err);
+}
+
+static bool write_form(const struct token_world *w, const struct google_file *file, struct str scope, struct token_request *q, struct err *err)
+{
+    struct str type = file->type, url = file->token_uri;
     q->url = url.n ? arena_str(w->arena, url) : STR("https://oauth2.googleapis.com/token");
     if (str_eq(type, STR("service_account"))) {
-        const struct http_oauth2_config jwt = { .grant_type = STR(HTTP_OAUTH2_GRANT_JWT), .iss = js_str(file, "client_email"),
-                                                .client_certificate_key_id = js_str(file, "private_key_id"),
+        const struct http_oauth2_config jwt = { .grant_type = STR(HTTP_OAUTH2_GRANT_JWT), .iss = file->client_email,
+                                                .client_certificate_key_id = file->private_key_id,
                                                 .token_url = q->url, .scopes = { &scope, 1 } };
-        return oauth_jwt_form(w->arena, &jwt, js_str(file, "private_key"), w->now, w->id, &q->form, err);
+        return oauth_jwt_form(w->arena, &jwt, file->private_key, w->now, w->id, &q->form, err);
     }
     if (!str_eq(type, STR("authorized_user")))
         return err_set(err, ERR_INVALID, "credentials of the type \"%.*s\" are not supported", STR_ARG(type));
     struct buf form = { 0 };
-    parameter(&form, "client_id", js_str(file, "client_id"));
-    parameter(&form, "client_secret", js_str(file, "client_secret"));
+    parameter(&form, "client_id", file->client_id);
+    parameter(&form, "client_secret", file->client_secret);
     parameter(&form, "grant_type", STR("refresh_token"));
-    parameter(&form, "refresh_token", js_str(file, "refresh_token"));
+    parameter(&form, "refresh_token", file->refresh_token);
     q->form = take(w->arena, &form);
     return true;
 }
 
-bool token_request_google(const struct token_world *w, const struct google_iam_config *c, struct token_request *q, struct err *err)
+bool token_request_google(const struct token_world *w, const struct google_identity *c, struct token_request *q, struct err *err)
 {
-    struct str text;
-    if (!find_file(w, c->credentials_file, &text, err))
+    struct str text = c->credentials;
+    struct buf url = { 0 };
+    if (!text.n && !find_file(w, c->credentials_file, &text, err))
         return err_wrap(err, "error finding default Google credentials");
     *q = (struct token_request){ 0 };
     if (text.n) {
-        json_t *file = js_parse(text, err);
-        bool ok = file && write_form(w, file, q, err);
-        json_decref(file);
-        return ok || err_wrap(err, "error reading Google credentials");
+        struct google_file file;
+        return (read_credentials(w->arena, text, &file, err) && write_form(w, &file, c->scope, q, err)) ||
+               err_wrap(err, "error reading Google credentials");
     }
-    q->url = STR("http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token"
-                 "?scopes=https%3A%2F%2Fwww.googleapis.com%2Fauth%2Fmonitoring.write");
+    buf_c(&url, "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token?scopes=");
+    http_query_escape(&url, c->scope);
+    q->url = take(w->arena, &url);
     q->more = (struct http_header){ STR("Metadata-Flavor"), STR("Google") };
     q->machine = true;
     return true;
