@@ -1,4 +1,4 @@
-/* Object storage: bytes under names, in a folder (FILESYSTEM) or behind S3. What ships, serves, compacts or deletes blocks in a bucket
+/* Object storage: bytes under names, in a folder (FILESYSTEM) or behind HTTP (S3, GCS, AZURE). What ships, serves, compacts or deletes blocks in a bucket
  * knows this header and nothing of either.
  *
  * Names are relative, "01HX…/chunks/000001"; the configured prefix is put before them here. An object appears whole or not at all.

@@ -1,14 +1,14 @@
 #include "objstore/objstore_config.h"
 
 #include "base/mem.h"
-#include "objstore/s3_int.h"
+#include "objstore/sending_int.h"
 
 struct top {
     struct str type, prefix;
     const struct yaml_node *config;
 };
 static const struct bind top_fields[] = {
-    BIND_STR(struct top, type, "type", "S3 or FILESYSTEM."),
+    BIND_STR(struct top, type, "type", "S3, GCS, AZURE or FILESYSTEM."),
     BIND_TREE(struct top, config, "config", "What the type wants."),
     BIND_STR(struct top, prefix, "prefix", "Before all names."),
 };
@@ -24,7 +24,12 @@ struct objstore {
     struct arena arena;
     struct yaml_doc doc;
     struct buf text;
-    struct s3_config s3;
+    union {
+        struct folder_config folder;
+        struct s3_config s3;
+        struct gcs_config gcs;
+        struct azure_config azure;
+    } config;
     struct str name;
     struct bucket *bucket;
 };
@@ -56,43 +61,72 @@ bool objstore_expand(struct str text, struct str (*environment)(const char *name
     return true;
 }
 
-static bool open_folder(struct objstore *o, const struct top *top, struct fs *fs, struct err *err)
+struct surroundings {
+    struct str (*environment)(const char *name);
+    struct fs *fs;
+    struct str user_agent;
+};
+
+static struct bucket *open_folder(struct objstore *o, const struct surroundings *s, struct err *err)
 {
-    struct binding b = { .arena = &o->arena, .ignores_unknown = true };
-    struct folder_config c = { 0 };
-    if (!bind_document(&b, &folder_bind, top->config, &c, err))
-        return false;
-    if (c.directory.n == 0)
-        return err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
-    o->name = c.directory;
-    o->bucket = bucket_in_folder(fs, c.directory);
-    return true;
+    o->name = o->config.folder.directory;
+    if (o->name.n)
+        return bucket_in_folder(s->fs, o->name);
+    err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
+    return NULL;
 }
 
-static bool open_s3(struct objstore *o, const struct top *top, struct fs *fs, struct str user_agent, struct err *err)
+static struct bucket *open_s3(struct objstore *o, const struct surroundings *s, struct err *err)
 {
-    struct binding b = { .arena = &o->arena };
-    if (!bind_document(&b, &s3_config_bind, top->config, &o->s3, err))
-        return false;
-    o->name = o->s3.bucket;
-    o->bucket = s3_bucket_new(&o->s3, fs, user_agent, err);
-    return o->bucket != NULL;
+    o->name = o->config.s3.bucket;
+    return s3_bucket_new(&o->config.s3, s->fs, s->user_agent, err);
 }
 
-static bool open_bucket(struct objstore *o, struct str text, struct str (*environment)(const char *name), struct fs *fs, struct str user_agent,
-                        struct err *err)
+static struct bucket *open_gcs(struct objstore *o, const struct surroundings *s, struct err *err)
+{
+    o->name = o->config.gcs.bucket;
+    return gcs_bucket_new(&o->config.gcs, arena_str(&o->arena, s->environment("STORAGE_EMULATOR_HOST")), s->fs, s->user_agent, err);
+}
+
+static struct bucket *open_azure(struct objstore *o, const struct surroundings *s, struct err *err)
+{
+    o->name = o->config.azure.container;
+    return azure_bucket_new(&o->config.azure, s->fs, s->user_agent, err);
+}
+
+static const struct bucket_type {
+    const char *name;
+    const struct bind_type *bind;
+    struct bucket *(*open)(struct objstore *o, const struct surroundings *s, struct err *err);
+    bool ignores_unknown; /* keys, as upstream does */
+} types[] = {
+    { "S3", &s3_config_bind, open_s3, false },
+    { "GCS", &gcs_config_bind, open_gcs, false },
+    { "AZURE", &azure_config_bind, open_azure, false },
+    { "FILESYSTEM", &folder_bind, open_folder, true },
+};
+
+static bool open_type(struct objstore *o, const struct top *top, const struct surroundings *s, struct err *err)
+{
+    for (const struct bucket_type *t = types; t < types + ARRAY_LEN(types); t++) {
+        struct binding b = { .arena = &o->arena, .ignores_unknown = t->ignores_unknown };
+        if (str_eq_nocase(top->type, str_c(t->name)))
+            return bind_document(&b, t->bind, top->config, &o->config, err) && (o->bucket = t->open(o, s, err)) != NULL;
+    }
+    return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));
+}
+
+static bool open_bucket(struct objstore *o, struct str text, const struct surroundings *s, struct err *err)
 {
     struct binding b = { .arena = &o->arena };
     struct top top = { .type = STR_EMPTY, .prefix = STR_EMPTY };
     if (str_trim(text).n == 0)
         return err_set(err, ERR_INVALID, "the configuration of the bucket is empty");
-    if (!objstore_expand(text, environment, &o->text, err))
+    if (!objstore_expand(text, s->environment, &o->text, err))
         return false;
     if (!yaml_parse(&o->doc, buf_view(&o->text), err) || !bind_document(&b, &top_bind, o->doc.root, &top, err))
         return err_wrap(err, "parsing config YAML file");
-    bool ok = str_eq_nocase(top.type, STR("FILESYSTEM")) ? open_folder(o, &top, fs, err)
-              : str_eq_nocase(top.type, STR("S3"))       ? open_s3(o, &top, fs, user_agent, err)
-                                                         : err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top.type));
+    bool ok = open_type(o, &top, s, err);
     struct str prefix = str_trim_set(top.prefix, STR("/"));
     if (ok && prefix.n)
         buf_printf(&o->bucket->prefix, "%.*s/", STR_ARG(prefix));
@@ -104,7 +138,7 @@ struct objstore *objstore_open(struct str text, struct str (*environment)(const 
 {
     struct objstore *o = MEM_NEW(struct objstore);
     arena_init(&o->arena, ARENA_NO_LIMIT);
-    if (open_bucket(o, text, environment, fs, user_agent, err))
+    if (open_bucket(o, text, &(struct surroundings){ environment, fs, user_agent }, err))
         return o;
     objstore_free(o);
     return NULL;

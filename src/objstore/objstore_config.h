@@ -11,7 +11,7 @@ struct objstore;
 struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name), struct fs *fs, struct str user_agent,
                                struct err *err);
 struct bucket *objstore_bucket(struct objstore *o);
-struct str objstore_name(const struct objstore *o); /* of the bucket, for metrics: S3's, or the folder */
+struct str objstore_name(const struct objstore *o); /* of the bucket, for metrics: its own, the container's, or the folder */
 void objstore_free(struct objstore *o); /* and its bucket; NULL is fine */
 
 /* $(NAME) in a text, as Kubernetes writes it and Thanos reads it in all its files. ERR_INVALID: it is not set. */

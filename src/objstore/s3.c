@@ -1,30 +1,12 @@
 #include "objstore/s3.h"
 
 #include "base/num.h"
-#include "crypto/hash.h"
 #include "http/url.h"
 #include "json/writer.h"
 #include "json/xml.h"
 #include "model/config_types.h"
-#include "wire/base64.h"
 
 /* ---- the configuration ---- */
-
-#define TIME(field_, default_, doc_) \
-    BIND_SCALAR(struct s3_http_config, field_##_ms, #field_, doc_, &duration_scalar, .fallback = default_)
-static const struct bind http_fields[] = {
-    TIME(idle_conn_timeout, "90s", "How long an unused connection is kept."),
-    TIME(response_header_timeout, "2m", "How long an answer may take to begin."),
-    BIND_BOOL(struct s3_http_config, insecure_skip_verify, "insecure_skip_verify", "Do not verify the server's certificate."),
-    TIME(tls_handshake_timeout, "10s", "How long a TLS handshake may take."),
-    TIME(expect_continue_timeout, "1s", "Accepted; bodies are sent at once."),
-    BIND_I64(struct s3_http_config, max_idle_conns, "max_idle_conns", "Unused connections that are kept.", .fallback = "100"),
-    BIND_I64(struct s3_http_config, max_idle_conns_per_host, "max_idle_conns_per_host", "The same for a host.", .fallback = "100"),
-    BIND_I64(struct s3_http_config, max_conns_per_host, "max_conns_per_host", "Most connections to a host; 0: any number."),
-    BIND_OBJECT(struct s3_http_config, tls_config, "tls_config", "TLS.", &http_tls_config_bind),
-    BIND_BOOL(struct s3_http_config, disable_compression, "disable_compression", "Accepted; nothing is compressed."),
-};
-static const struct bind_type http_bind = BIND_TYPE("exthttp.HTTPConfig", struct s3_http_config, http_fields);
 
 static const struct bind sse_fields[] = {
     BIND_STR(struct s3_sse_config, type, "type", "SSE-S3, SSE-KMS or SSE-C."),
@@ -53,7 +35,7 @@ static const struct bind fields[] = {
     BIND_SECRET(struct s3_config, secret_key, "secret_key", "Secret key."),
     BIND_SECRET(struct s3_config, session_token, "session_token", "Session token."),
     BIND_STR_MAP(struct s3_config, put_user_metadata, "put_user_metadata", "Headers of stored objects; X-Amz-Storage-Class is the storage class."),
-    BIND_OBJECT(struct s3_config, http_config, "http_config", "How HTTP is done.", &http_bind),
+    BIND_OBJECT(struct s3_config, http_config, "http_config", "How HTTP is done.", &rest_http_bind),
     BIND_OBJECT(struct s3_config, trace, "trace", "Tracing.", &trace_bind),
     TEXT(list_objects_version, "v1 or v2."),
     TEXT(bucket_lookup_type, "auto, virtual-hosted or path.", .fallback = "auto"),
@@ -108,6 +90,36 @@ bool s3_config_check(const struct s3_config *c, struct err *err)
     return check_sse(&c->sse_config, err);
 }
 
+/* ---- Google Cloud Storage ---- */
+
+#define GCS_PART_BYTES     ((uint64_t)16 << 20)
+#define GCS_PART_BYTES_MIN ((uint64_t)5 << 20) /* smaller parts are refused */
+
+static const struct bind gcs_fields[] = {
+    BIND_STR(struct gcs_config, bucket, "bucket", "Its name."),
+    BIND_SECRET(struct gcs_config, service_account, "service_account", "The JSON of a key; empty: Google's default credentials."),
+    BIND_BOOL(struct gcs_config, use_grpc, "use_grpc", "Accepted; HTTP is spoken."),
+    BIND_I64(struct gcs_config, grpc_conn_pool_size, "grpc_conn_pool_size", "Accepted; HTTP is spoken."),
+    BIND_OBJECT(struct gcs_config, http_config, "http_config", "How HTTP is done.", &rest_http_bind),
+    BIND_U64(struct gcs_config, chunk_size_bytes, "chunk_size_bytes", "Files are uploaded in parts of that size, 5 MiB at least; 0: 16 MiB."),
+    BIND_I64(struct gcs_config, max_retries, "max_retries", "How often a request is tried again; 0: 10 times."),
+};
+const struct bind_type gcs_config_bind = BIND_TYPE("gcs.Config", struct gcs_config, gcs_fields);
+
+struct s3_config gcs_as_s3(const struct gcs_config *c, struct str emulator)
+{
+    const uint64_t part = c->chunk_size_bytes ? c->chunk_size_bytes : GCS_PART_BYTES;
+    struct s3_config s3 = { .bucket = c->bucket, .endpoint = STR("storage.googleapis.com"), .region = STR("auto"), .bucket_lookup_type = STR("path"),
+                            .send_content_md5 = true, .http_config = c->http_config, .max_retries = c->max_retries,
+                            .part_size = part > GCS_PART_BYTES_MIN ? part : GCS_PART_BYTES_MIN };
+    if (emulator.n) {
+        const size_t scheme = str_find(emulator, STR("://"));
+        s3.insecure = !str_starts(emulator, STR("https://"));
+        s3.endpoint = str_trim_set(scheme == STR_NPOS ? emulator : str_from(emulator, scheme + 3), STR("/"));
+    }
+    return s3;
+}
+
 /* ---- where it is ---- */
 
 /* A name that can be a part of a host's. */
@@ -156,28 +168,6 @@ static void write_url(struct buf *b, const struct s3_place *p, struct str name, 
 
 /* ---- headers ---- */
 
-static void add(struct s3_request *q, struct str name, struct str value)
-{
-    if (q->headers_count < S3_HEADERS_MAX - SIGV4_HEADERS_MAX)
-        q->headers[q->headers_count++] = (struct http_header){ name, value };
-}
-
-static struct str base64(struct arena *a, struct str bytes)
-{
-    struct buf b = { 0 };
-    base64_encode(bytes, BASE64_STD, &b);
-    struct str s = arena_str(a, buf_view(&b));
-    buf_deinit(&b);
-    return s;
-}
-
-static struct str md5(struct arena *a, struct str bytes)
-{
-    uint8_t sum[MD5_BYTES];
-    hash_md5(bytes, sum);
-    return base64(a, str_of((const char *)sum, sizeof sum));
-}
-
 static struct str kms_context(struct arena *a, const struct str_map *m)
 {
     struct buf b = { 0 };
@@ -187,85 +177,75 @@ static struct str kms_context(struct arena *a, const struct str_map *m)
     for (size_t i = 0; i < m->n; i++)
         jw_kv(&w, m->v[i].key, m->v[i].value);
     jw_object_end(&w);
-    struct str s = base64(a, buf_view(&b));
+    struct str s = rest_base64(a, buf_view(&b));
     buf_deinit(&b);
     return s;
 }
 
-static void add_encryption(struct arena *a, const struct s3_place *p, enum s3_kind kind, struct s3_request *q)
+static void add_encryption(struct arena *a, const struct s3_place *p, enum rest_kind kind, struct rest_request *q)
 {
     const struct s3_sse_config *c = &p->config->sse_config;
     if (str_eq(c->type, STR("SSE-C"))) {
-        add(q, STR("X-Amz-Server-Side-Encryption-Customer-Algorithm"), STR("AES256"));
-        add(q, STR("X-Amz-Server-Side-Encryption-Customer-Key"), base64(a, p->sse_key));
-        add(q, STR("X-Amz-Server-Side-Encryption-Customer-Key-Md5"), md5(a, p->sse_key));
-    } else if (kind == S3_CREATES && str_eq(c->type, STR("SSE-S3"))) {
-        add(q, STR("X-Amz-Server-Side-Encryption"), STR("AES256"));
-    } else if (kind == S3_CREATES && str_eq(c->type, STR("SSE-KMS"))) {
-        add(q, STR("X-Amz-Server-Side-Encryption"), STR("aws:kms"));
-        add(q, STR("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id"), c->kms_key_id);
-        add(q, STR("X-Amz-Server-Side-Encryption-Context"), kms_context(a, &c->kms_encryption_context));
+        rest_header(q, STR("X-Amz-Server-Side-Encryption-Customer-Algorithm"), STR("AES256"));
+        rest_header(q, STR("X-Amz-Server-Side-Encryption-Customer-Key"), rest_base64(a, p->sse_key));
+        rest_header(q, STR("X-Amz-Server-Side-Encryption-Customer-Key-Md5"), rest_md5(a, p->sse_key));
+    } else if (kind == REST_CREATES && str_eq(c->type, STR("SSE-S3"))) {
+        rest_header(q, STR("X-Amz-Server-Side-Encryption"), STR("AES256"));
+    } else if (kind == REST_CREATES && str_eq(c->type, STR("SSE-KMS"))) {
+        rest_header(q, STR("X-Amz-Server-Side-Encryption"), STR("aws:kms"));
+        rest_header(q, STR("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id"), c->kms_key_id);
+        rest_header(q, STR("X-Amz-Server-Side-Encryption-Context"), kms_context(a, &c->kms_encryption_context));
     }
 }
 
-static void add_metadata(struct arena *a, const struct str_map *m, struct s3_request *q)
+static void add_metadata(struct arena *a, const struct str_map *m, struct rest_request *q)
 {
     for (size_t i = 0; i < m->n; i++) {
         struct str name = m->v[i].key;
         bool own = str_eq_nocase(name, STR("X-Amz-Storage-Class")) || str_eq_nocase(str_sub(name, 0, 11), STR("X-Amz-Meta-"));
-        add(q, own ? name : arena_printf(a, "X-Amz-Meta-%.*s", STR_ARG(name)), m->v[i].value);
+        rest_header(q, own ? name : arena_printf(a, "X-Amz-Meta-%.*s", STR_ARG(name)), m->v[i].value);
     }
 }
 
-bool s3_request(struct arena *a, const struct s3_place *p, enum s3_kind kind, const char *method, struct str name, struct str query,
-                struct str body, const struct http_header *extra, size_t extra_count, struct s3_request *out, struct err *err)
+bool s3_request(struct arena *a, const struct s3_place *p, const struct rest_ask *ask, struct rest_request *out, struct err *err)
 {
     struct buf url = { 0 };
     struct http_url parsed;
-    write_url(&url, p, name, query);
-    *out = (struct s3_request){ .method = str_c(method), .url = arena_str(a, buf_view(&url)), .body = body };
-    buf_deinit(&url);
+    write_url(&url, p, ask->name, ask->query);
+    *out = (struct rest_request){ .url = rest_take(a, &url) };
     if (!http_url_parse(a, out->url, &parsed, err))
         return false;
-    for (size_t i = 0; i < extra_count; i++)
-        add(out, extra[i].name, extra[i].value);
-    if (kind != S3_PLAIN)
-        add_encryption(a, p, kind, out);
-    if (kind == S3_CREATES)
+    if (ask->range.n)
+        rest_header(out, STR("Range"), ask->range);
+    if (ask->kind != REST_PLAIN && ask->kind != REST_REMOVES)
+        add_encryption(a, p, ask->kind, out);
+    if (ask->kind == REST_CREATES)
         add_metadata(a, &p->config->put_user_metadata, out);
-    if (body.n && p->config->send_content_md5)
-        add(out, STR("Content-Md5"), md5(a, body));
+    if (ask->body.n && p->config->send_content_md5)
+        rest_header(out, STR("Content-Md5"), rest_md5(a, ask->body));
     if (!p->credentials)
         return true;
-    const struct sigv4_request s = { .method = out->method, .url = &parsed, .headers = out->headers, .headers_count = out->headers_count,
-                                     .body = body, .region = p->region.n ? p->region : STR("us-east-1"), .service = STR("s3"), .now = p->now };
+    const struct sigv4_request s = { .method = str_c(ask->method), .url = &parsed, .headers = out->headers, .headers_count = out->headers_count,
+                                     .body = ask->body, .region = p->region.n ? p->region : STR("us-east-1"), .service = STR("s3"), .now = p->now };
     out->headers_count += sigv4_sign(a, &s, p->credentials, out->headers + out->headers_count);
     return true;
 }
 
 /* ---- lists ---- */
 
-static void parameter(struct buf *b, const char *name, struct str value)
-{
-    buf_printf(b, "%s%s=", b->n ? "&" : "", name);
-    http_uri_encode(b, value, false);
-}
-
 struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str folder, bool recursive, struct str after)
 {
     struct buf b = { 0 };
     bool v1 = str_eq(c->list_objects_version, STR("v1"));
     if (after.n)
-        parameter(&b, v1 ? "marker" : "continuation-token", after);
+        rest_parameter(&b, v1 ? "marker" : "continuation-token", after);
     if (!recursive)
-        parameter(&b, "delimiter", STR("/"));
-    parameter(&b, "encoding-type", STR("url"));
+        rest_parameter(&b, "delimiter", STR("/"));
+    rest_parameter(&b, "encoding-type", STR("url"));
     if (!v1)
-        parameter(&b, "list-type", STR("2"));
-    parameter(&b, "prefix", folder);
-    struct str s = arena_str(a, buf_view(&b));
-    buf_deinit(&b);
-    return s;
+        rest_parameter(&b, "list-type", STR("2"));
+    rest_parameter(&b, "prefix", folder);
+    return rest_take(a, &b);
 }
 
 static bool plain_name(struct arena *a, bool encoded, struct str text, struct str *name, struct err *err)
@@ -347,20 +327,7 @@ bool s3_list_page(struct arena *a, const struct s3_config *c, struct str folder,
     return plain_name(a, encoded, marker.n ? marker : last, after, err);
 }
 
-/* ---- answers ---- */
-
-bool s3_refused(struct arena *a, int status, struct str body, struct err *err)
-{
-    struct err ignored;
-    const struct xml_node *top = body.n ? xml_parse(a, body, &ignored) : NULL;
-    struct str code = xml_text(top, "Code"), message = xml_text(top, "Message");
-    if (status == 404 && !str_eq(code, STR("NoSuchBucket")))
-        return err_set(err, ERR_NOT_FOUND, "The specified key does not exist.");
-    bool again = status == 429 || status == 408 || status >= 500 || str_eq(code, STR("SlowDown")) || str_eq(code, STR("RequestTimeout"));
-    if (message.n)
-        return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));
-    return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "the object store answers %d %.*s", status, STR_ARG(http_status_text(status)));
-}
+/* ---- uploads in parts ---- */
 
 struct str s3_complete_body(struct arena *a, const struct str *etags, size_t n)
 {
@@ -369,7 +336,5 @@ struct str s3_complete_body(struct arena *a, const struct str *etags, size_t n)
     for (size_t i = 0; i < n; i++)
         buf_printf(&b, "<Part><PartNumber>%zu</PartNumber><ETag>%.*s</ETag></Part>", i + 1, STR_ARG(etags[i]));
     buf_c(&b, "</CompleteMultipartUpload>");
-    struct str s = arena_str(a, buf_view(&b));
-    buf_deinit(&b);
-    return s;
+    return rest_take(a, &b);
 }

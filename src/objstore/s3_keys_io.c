@@ -1,5 +1,5 @@
 /* The state machine of http/aws.h, driven by calls that wait. */
-#include "objstore/s3_int.h"
+#include "objstore/sending_int.h"
 
 #include "base/lock.h"
 #include "base/mem.h"

@@ -1,4 +1,5 @@
-/* Lists of objects and refusals, as an object store may answer them. */
+/* Lists of objects and refusals, as S3, Google or Azure may answer them. */
+#include "objstore/azure_int.h"
 #include "objstore/s3.h"
 
 #include <stddef.h>
@@ -24,7 +25,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < 2; i++)
         (void)!s3_list_page(&a, &configs[i], STR("X/"), text, look, &bytes, &after, &err);
-    (void)s3_refused(&a, 400, text, &err);
+    (void)!azure_list_page(&a, text, look, &bytes, &after, &err);
+    (void)rest_refused(&a, 400, text, &err);
     arena_deinit(&a);
     return 0;
 }

@@ -20,7 +20,7 @@ static void assert_str(struct str got, const char *want)
         fail_msg("got \"%.*s\", not \"%s\"", STR_ARG(got), want);
 }
 
-static struct str header(const struct s3_request *q, const char *name)
+static struct str header(const struct rest_request *q, const char *name)
 {
     for (size_t i = 0; i < q->headers_count; i++)
         if (str_eq_nocase(q->headers[i].name, str_c(name)))
@@ -28,13 +28,13 @@ static struct str header(const struct s3_request *q, const char *name)
     return STR_EMPTY;
 }
 
-static struct s3_request request(struct arena *a, const struct s3_config *c, enum s3_kind kind, const char *name)
+static struct rest_request request(struct arena *a, const struct s3_config *c, enum rest_kind kind, const char *name)
 {
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"), .secret_key = STR_INIT("SK") };
     const struct s3_place p = { .config = c, .region = STR("eu-west-1"), .sse_key = STR("0123456789abcdef0123456789abcdef"), .credentials = &keys };
-    struct s3_request q;
+    struct rest_request q;
     struct err err;
-    assert_true(s3_request(a, &p, kind, "PUT", str_c(name), STR_EMPTY, STR("body"), NULL, 0, &q, &err));
+    assert_true(s3_request(a, &p, &(struct rest_ask){ .kind = kind, .method = "PUT", .name = str_c(name), .body = STR("body") }, &q, &err));
     return q;
 }
 
@@ -44,14 +44,14 @@ static void places_and_names(void **state)
     struct s3_config c = config;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_str(request(&a, &c, S3_PLAIN, "X/a b+c").url, "https://metrics.s3.eu-west-1.amazonaws.com/X/a%20b%2Bc");
+    assert_str(request(&a, &c, REST_PLAIN, "X/a b+c").url, "https://metrics.s3.eu-west-1.amazonaws.com/X/a%20b%2Bc");
     c.endpoint = STR("s3.amazonaws.com");
-    assert_str(request(&a, &c, S3_PLAIN, "X").url, "https://metrics.s3.dualstack.eu-west-1.amazonaws.com/X");
+    assert_str(request(&a, &c, REST_PLAIN, "X").url, "https://metrics.s3.dualstack.eu-west-1.amazonaws.com/X");
     c.endpoint = STR("minio:9000");
     c.insecure = true;
-    assert_str(request(&a, &c, S3_PLAIN, "X").url, "http://minio:9000/metrics/X");
+    assert_str(request(&a, &c, REST_PLAIN, "X").url, "http://minio:9000/metrics/X");
     c.bucket_lookup_type = STR("virtual-hosted");
-    assert_str(request(&a, &c, S3_PLAIN, "X").url, "http://metrics.minio:9000/X");
+    assert_str(request(&a, &c, REST_PLAIN, "X").url, "http://metrics.minio:9000/X");
     arena_deinit(&a);
 }
 
@@ -65,15 +65,15 @@ static void objects_are_stored_as_configured(void **state)
     c.put_user_metadata = (struct str_map){ metadata, 2 };
     c.sse_config.type = STR("SSE-S3");
     c.send_content_md5 = true;
-    struct s3_request q = request(&a, &c, S3_CREATES, "X");
+    struct rest_request q = request(&a, &c, REST_CREATES, "X");
     assert_str(header(&q, "x-amz-storage-class"), "STANDARD_IA");
     assert_str(header(&q, "x-amz-meta-team"), "ops");
     assert_str(header(&q, "x-amz-server-side-encryption"), "AES256");
     assert_str(header(&q, "content-md5"), "hBotaJrYa9FhFEdFPCLG/A==");
     assert_true(str_contains(header(&q, "authorization"), STR("/eu-west-1/s3/aws4_request")));
-    assert_int_equal(header(&(struct s3_request[]){ request(&a, &c, S3_READS, "X") }[0], "x-amz-server-side-encryption").n, 0);
+    assert_int_equal(header(&(struct rest_request[]){ request(&a, &c, REST_READS, "X") }[0], "x-amz-server-side-encryption").n, 0);
     c.sse_config.type = STR("SSE-C");
-    q = request(&a, &c, S3_READS, "X");
+    q = request(&a, &c, REST_READS, "X");
     assert_str(header(&q, "x-amz-server-side-encryption-customer-key"), "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=");
     arena_deinit(&a);
 }
@@ -118,12 +118,12 @@ static void refusals_say_why(void **state)
     struct err err;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
-    assert_false(s3_refused(&a, 404, STR_EMPTY, &err));
+    assert_false(rest_refused(&a, 404, STR_EMPTY, &err));
     assert_int_equal(err.code, ERR_NOT_FOUND);
-    assert_false(s3_refused(&a, 404, STR("<Error><Code>NoSuchBucket</Code><Message>no bucket</Message></Error>"), &err));
+    assert_false(rest_refused(&a, 404, STR("<Error><Code>NoSuchBucket</Code><Message>no bucket</Message></Error>"), &err));
     assert_int_equal(err.code, ERR_IO);
     assert_string_equal(err.text, "NoSuchBucket: no bucket");
-    assert_false(s3_refused(&a, 503, STR("<Error><Code>SlowDown</Code>"), &err));
+    assert_false(rest_refused(&a, 503, STR("<Error><Code>SlowDown</Code>"), &err));
     assert_int_equal(err.code, ERR_UNAVAILABLE);
     arena_deinit(&a);
 }
