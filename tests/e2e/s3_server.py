@@ -9,10 +9,10 @@ from xml.sax.saxutils import escape
 
 from harness import scratch
 
-PAGE = 50  # keys of a listing
-
 
 class S3:
+    page_size = 50  # keys of a listing
+
     def __init__(self):
         self.folder, self.away, self.refused = scratch(), False, 0
         os.mkdir(self.folder + "/b")
@@ -32,7 +32,7 @@ class S3:
                 else:
                     s3.serve(self, body)
 
-            do_GET = do_PUT = do_HEAD = do_DELETE = handle_one
+            do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = handle_one
 
             def answer(self, status, body=b"", **headers):
                 self.send_response(status)
@@ -48,7 +48,8 @@ class S3:
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.server.daemon_threads, self.server.handle_error = True, lambda *_: None  # clients are killed
-        self.config = (f"{{type: S3, config: {{bucket: b, endpoint: '127.0.0.1:{self.server.server_address[1]}', insecure: true, region: r, "
+        self.address = f"127.0.0.1:{self.server.server_address[1]}"
+        self.config = (f"{{type: S3, config: {{bucket: b, endpoint: '{self.address}', insecure: true, region: r, "
                        "access_key: k, secret_key: s}}")
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
@@ -83,7 +84,7 @@ class S3:
     def get(request, path):
         with open(path, "rb") as f:
             whole = f.read()
-        wanted = request.headers.get("Range")
+        wanted = request.headers.get("Range") or request.headers.get("x-ms-range")
         if not wanted:
             request.answer(200, whole, ETag='"x"', Last_Modified=formatdate(os.path.getmtime(path), usegmt=True))
             return
@@ -100,15 +101,18 @@ class S3:
         modified = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(st.st_mtime))
         return f"<Contents><Key>{escape(key)}</Key><LastModified>{modified}</LastModified><Size>{st.st_size}</Size></Contents>"
 
-    def list(self, request, query):
-        prefix, delimiter, after = (query.get(k, "") for k in ("prefix", "delimiter", "continuation-token"))
+    def page(self, prefix, delimiter, after):
+        """Names, whether each is an object's, and whether more follow."""
         found = {}
         for key in self.keys():
             if key.startswith(prefix):
                 end = key.find(delimiter, len(prefix)) if delimiter else -1
                 found[key if end < 0 else key[:end + 1]] = end < 0
         names = sorted(n for n in found if n > after)
-        page, more = names[:PAGE], len(names) > PAGE
+        return names[:self.page_size], found, len(names) > self.page_size
+
+    def list(self, request, query):
+        page, found, more = self.page(*(query.get(k, "") for k in ("prefix", "delimiter", "continuation-token")))
         text = "".join(self.contents(n) if found[n] else f"<CommonPrefixes><Prefix>{escape(n)}</Prefix></CommonPrefixes>" for n in page)
         token = f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>" if more else ""
         request.answer(200, f"<ListBucketResult><IsTruncated>{str(more).lower()}</IsTruncated>{token}{text}</ListBucketResult>".encode())

@@ -146,6 +146,7 @@ static void expect_config(struct fs *fs, const char *text, const char *complaint
     objstore_free(o);
 }
 
+#define AZURE "type: AZURE\nconfig:\n  storage_account: a\n  container: c\n"
 #define S3 "type: S3\nconfig:\n  bucket: b\n  endpoint: h:1\n  access_key: k\n"
 static void configurations_are_read(void **state)
 {
@@ -164,6 +165,14 @@ static void configurations_are_read(void **state)
     expect_config(fs, S3 "  secret_key: s\n  http_config:\n    idle_conn_timeout: soon\n", "not a valid duration string: \"soon\"");
     expect_config(fs, S3 "  secret_key: s\n  sse_config: {type: SSE-KMS}\n", "kms_key_id must be set");
     expect_config(fs, S3 "  secret_key: s\n  sse_config: {type: SSE-C, encryption_key: none}\n", "none");
+    expect_config(fs, "type: GCS\nconfig: {bucket: b, use_grpc: true}\n", NULL);
+    expect_config(fs, "type: GCS\n", "needs its name");
+    expect_config(fs, "type: AZURE\n", "needs storage_account and container");
+    expect_config(fs, AZURE "  pipeline_config: {max_tries: 2, retry_delay: 1s}\n", NULL);
+    expect_config(fs, AZURE "  storage_account_key: '!'\n", "not base64");
+    expect_config(fs, AZURE "  client_id: c\n", "needs all of");
+    expect_config(fs, AZURE "  user_assigned_id: u\n  storage_account_key: aw==\n", "no other credentials");
+    expect_config(fs, AZURE "  storage_connection_string: AccountName=a;;x\n", "neither AccountKey nor");
     memfs_free(disk);
 }
 

@@ -1,0 +1,173 @@
+#!/usr/bin/env python3
+"""Buckets of the types GCS and AZURE: a server ships blocks into one, a compactor joins them, and no sample is missing. The stand-ins check who asks,
+and each body's MD5."""
+import base64
+import filecmp
+import hashlib
+import hmac
+import json
+import os
+import random
+import re
+import urllib.parse
+from email.utils import formatdate
+
+from compact_test import START, dump, metas, samples_of
+from harness import TOCSIN, free_port, main, run, scratch, wait_for
+from s3_server import S3
+from shipping_test import make_data, server
+
+KEY = b"the key of the account"
+SIGNED = ("Content-Encoding", "Content-Language", "Content-Length", "Content-MD5", "Content-Type", "Date", "If-Modified-Since", "If-Match", "If-None-Match",
+          "If-Unmodified-Since", "Range")
+
+
+def b64(data):
+    return base64.b64encode(data).decode()
+
+
+class Cloud(S3):
+    """Gives out tokens, and is busy at the first request."""
+    page_size = 2
+
+    def __init__(self):
+        super().__init__()
+        self.logins, self.parts, self.busy = [], {}, True
+
+    def serve(self, request, body):
+        url = urllib.parse.urlsplit(request.path)
+        query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
+        if url.path.endswith("/token"):
+            self.logins.append(dict(urllib.parse.parse_qsl(body.decode())))
+            request.answer(200, b'{"access_token": "t", "token_type": "Bearer", "expires_in": 3600}', Content_Type="application/json")
+        elif not self.allows(request, url.path, query):
+            request.answer(403, b"<Error><Code>Denied</Code><Message>Who are you?</Message></Error>")
+        elif request.command in ("PUT", "POST") and "Content-Length" not in request.headers:
+            request.answer(411)
+        elif body and request.headers["Content-MD5"] != b64(hashlib.md5(body).digest()):
+            request.answer(400)
+        elif self.busy:
+            self.busy = False
+            request.answer(503)
+        else:
+            self.act(request, query, body)
+
+    def allows(self, request, _path, _query):
+        return request.headers["Authorization"] == "Bearer t"
+
+    def act(self, request, _query, body):
+        super().serve(request, body)
+
+    def join(self, request, element, body):
+        request.command = "PUT"
+        super().serve(request, b"".join(self.parts[name] for name in re.findall(f"<{element}>(.*?)<", body.decode())))
+
+
+class Google(Cloud):
+    def act(self, request, query, body):
+        if "uploads" in query:
+            request.answer(200, b"<InitiateMultipartUploadResult><UploadId>a+b</UploadId></InitiateMultipartUploadResult>")
+        elif "partNumber" in query:
+            self.parts[query["partNumber"]] = body
+            request.answer(200, ETag=query["partNumber"])
+        elif query.get("uploadId") == "a+b":
+            self.join(request, "ETag", body)
+        else:
+            super().act(request, query, body)
+
+
+class Azure(Cloud):
+    made = False
+
+    def allows(self, request, path, query):
+        headers = request.headers
+        lines = [request.command, *("" if headers[h] in (None, "0") else headers[h] for h in SIGNED),
+                 *sorted(f"{h.lower()}:{v}" for h, v in headers.items() if h.lower().startswith("x-ms-")),
+                 "/account" + path, *(f"{k}:{v}" for k, v in sorted(query.items()))]
+        signature = b64(hmac.digest(KEY, "\n".join(lines).encode(), "sha256"))
+        return headers["Authorization"] == "SharedKey account:" + signature or query.get("sig") == "s+cret" or super().allows(request, path, query)
+
+    def act(self, request, query, body):
+        self.made |= request.command == "PUT" and "restype" in query
+        if not self.made:
+            request.answer(404, b"<Error><Code>ContainerNotFound</Code><Message>No container.</Message></Error>")
+        elif query.get("comp") == "block":
+            self.parts[query["blockid"]] = body
+            request.answer(201)
+        elif query.get("comp") == "blocklist":
+            self.join(request, "Latest", body)
+        else:
+            super().act(request, query, body)
+
+    def contents(self, key):
+        st = os.stat(os.path.join(self.bucket(), key))
+        return (f"<Blob><Name>{key}</Name><Properties><Last-Modified>{formatdate(st.st_mtime, usegmt=True)}</Last-Modified>"
+                f"<Content-Length>{st.st_size}</Content-Length></Properties></Blob>")
+
+    def list(self, request, query):
+        page, found, more = self.page(*(query.get(k, "") for k in ("prefix", "delimiter", "marker")))
+        text = "".join(self.contents(n) if found[n] else f"<BlobPrefix><Name>{n}</Name></BlobPrefix>" for n in page)
+        request.answer(200, f"\ufeff<EnumerationResults><Blobs>{text}</Blobs><NextMarker>{page[-1] if more else ''}</NextMarker></EnumerationResults>".encode())
+
+
+def flag(kind, **config):
+    path = os.path.join(scratch(), "objstore.yml")
+    with open(path, "w", encoding="utf-8") as f:
+        json.dump({"type": kind, "config": config}, f)
+    return "--objstore.config-file=" + path
+
+
+def azure_flag(address, credential, **more):
+    return flag("AZURE", storage_account="account", container="b", storage_connection_string=f"BlobEndpoint=http://{address}/;{credential}", **more)
+
+
+def compact(bucket_flag):
+    code, out, err = run([TOCSIN, "compact", "--http-address=127.0.0.1:0", f"--data-dir={scratch()}", bucket_flag, "--consistency-delay=0s",
+                          "--delete-delay=0s"], timeout=120)
+    return code, out + err
+
+
+def ship_and_compact(cloud, bucket_flag):
+    data = make_data(12, start=START)
+    before, blocks = samples_of(data), [m["ulid"] for m, _ in metas(data)]
+    large = f"/{blocks[0]}/chunks/000001"
+    with open(data + large, "ab") as f:  # nobody reads behind the last chunk, but it has to go up in parts
+        f.write(random.Random(1).randbytes(9 << 20))
+    shipper = server(data, free_port(), bucket_flag, "--storage.tsdb.retention.time=100y", "--storage.tsdb.max-block-duration=2h")
+    wait_for("the uploads", lambda: len(list(metas(cloud.bucket()))) == len(blocks), deadline=120)
+    assert shipper.stop() == 0, shipper.output()
+    assert len(cloud.parts) == 2 and filecmp.cmp(data + large, cloud.bucket() + large, shallow=False)
+    for _ in ("compacts", "deletes"):
+        code, said = compact(bucket_flag)
+        assert code == 0, said
+    assert any(m["compaction"]["level"] == 2 for m, _ in metas(cloud.bucket()))
+    assert dump(cloud.bucket()) == before
+
+
+def google_is_asked_with_one_token_a_process():
+    cloud = Google()
+    os.environ["STORAGE_EMULATOR_HOST"] = cloud.address
+    account = {"type": "authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "r", "token_uri": f"http://{cloud.address}/token"}
+    ship_and_compact(cloud, flag("GCS", bucket="b", service_account=json.dumps(account), chunk_size_bytes=1))
+    assert [login["refresh_token"] for login in cloud.logins] == ["r"] * 3, cloud.logins
+
+
+def azure_is_asked_with_a_key_and_gets_its_container():
+    cloud = Azure()
+    code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
+    assert code == 1 and "Who are you?" in said, said
+    code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(KEY), storage_create_container=False))
+    assert code == 1 and "ContainerNotFound" in said, said
+    ship_and_compact(cloud, azure_flag(cloud.address, "AccountKey=" + b64(KEY)))
+
+
+def a_shared_access_signature_is_sent_and_never_logged():
+    signature = "SharedAccessSignature=sv=1&sig=s%2Bcret"
+    code, said = compact(azure_flag(Azure().address, signature))
+    assert code == 0, said
+    code, said = compact(azure_flag("127.0.0.1:1", signature, max_retries=1))
+    assert code == 1 and "refused" in said and "cret" not in said, said
+
+
+if __name__ == "__main__":
+    main([google_is_asked_with_one_token_a_process, azure_is_asked_with_a_key_and_gets_its_container, a_shared_access_signature_is_sent_and_never_logged])
