@@ -46,6 +46,8 @@ MUST_CHECK bool block_delete(struct block *b, const struct matchers *ms, int64_t
 
 /* A view of the block for one query; holds a count until it is closed. Never fails. */
 struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, int64_t maxt);
+/* From now on the list of a series' labels is valid only until the next series is pulled; their texts stay. */
+void block_querier_lend_labels(struct querier *q);
 
 /* ---- writing a block ---- */
 

@@ -12,12 +12,16 @@
 
 #include <stdlib.h>
 
+#define CACHE_LINE_BYTES 64
+
 struct block_querier {
     struct querier base;
     struct block *block;
     struct shared_tombstones *tombstones;
     struct index_series scratch;
     struct segments_scan scan;
+    bool lends_labels;
+    struct arena lent;
 };
 struct block_series {
     struct series base;
@@ -68,6 +72,7 @@ static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chun
             continue;
         if (!segments_chunk(&s->q->block->chunks, c->ref, &data, err))
             return false;
+        segments_prefetch(&s->q->block->chunks, c->ref + segments_chunk_bytes(&data) + CACHE_LINE_BYTES);
         struct encoded_chunk e = { c->mint, c->maxt, data.encoding, data.bytes };
         bool ok = intervals_overlap(s->gone, c->mint, c->maxt) ? chunk_without(&e, s->gone, visit, arg, err)
                                                                : visit(arg, &e, err);
@@ -129,7 +134,9 @@ static bool set_next(struct series_set *base, struct series **out, struct err *e
         if (!s)
             return out_of_memory(err);
         *s = (struct block_series){ .base = { .ops = &series_ops }, .q = q, .gone = gone, .chunks = chunks, .chunks_count = n };
-        if (!index_series_labels(&q->block->index, &q->scratch, q->base.arena, &s->base.labels, err))
+        if (q->lends_labels)
+            arena_reset(&q->lent);
+        if (!index_series_labels(&q->block->index, &q->scratch, q->lends_labels ? &q->lent : q->base.arena, &s->base.labels, err))
             return false;
         set->left--;
         *out = &s->base;
@@ -315,6 +322,8 @@ static void block_querier_close(struct querier *base)
     struct block_querier *q = querier_of(base);
     segments_scan_end(&q->block->chunks, &q->scan);
     index_series_deinit(&q->scratch);
+    if (q->lends_labels)
+        arena_deinit(&q->lent);
     tombstones_release(q->tombstones);
     block_release(q->block);
 }
@@ -335,4 +344,11 @@ struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, in
         .tombstones = block_tombstones(b),
     };
     return &q->base;
+}
+
+void block_querier_lend_labels(struct querier *base)
+{
+    struct block_querier *q = querier_of(base);
+    q->lends_labels = true;
+    arena_init(&q->lent, ARENA_NO_LIMIT);
 }

@@ -333,7 +333,10 @@ static bool take_part(struct arena *a, const struct store_request *q, const stru
                       struct err *err)
 {
     if (w->block) {
-        parts[(*n)++] = (struct store_part){ labels_copy(a, w->external), block_querier(w->block, a, q->mint, q->maxt) };
+        struct querier *querier = block_querier(w->block, a, q->mint, q->maxt);
+        if (q->borrows_labels)
+            block_querier_lend_labels(querier);
+        parts[(*n)++] = (struct store_part){ labels_copy(a, w->external), querier };
         block_release(w->block); /* the querier has its own reference */
         return true;
     }

@@ -24,21 +24,21 @@ static bool write_range(struct fetched *f, struct str name, struct fs_file *file
 static bool missing(struct fetched *f, struct fetched_file *file, uint64_t *from, uint64_t *upto)
 {
     uint64_t last = (file->size_bytes + FETCH_PAGE_BYTES - 1) / FETCH_PAGE_BYTES;
-    lock_take(&f->lock);
     while (*from < *upto && file->there[*from])
         ++*from;
     bool any = *from < *upto;
     if (any) {
+        lock_take(&f->lock);
         f->pages = *from == f->next_page && f->pages ? f->pages * 2 : 1;
         f->pages = f->pages < FETCH_PAGES_MAX ? f->pages : FETCH_PAGES_MAX;
         if (*upto < *from + f->pages)
             *upto = *from + f->pages < last ? *from + f->pages : last;
-        uint64_t end = *from;
+        uint64_t end = *from + 1;
         while (end < *upto && !file->there[end])
             end++;
         *upto = f->next_page = end;
+        lock_give(&f->lock);
     }
-    lock_give(&f->lock);
     return any;
 }
 
@@ -56,9 +56,8 @@ static bool need(void *arg, size_t index, uint64_t at, uint64_t n, struct err *e
         path_deinit(&name);
         if (!ok)
             return err_wrap(err, "block %s", f->ulid.text);
-        lock_take(&f->lock);
-        memset(file->there + from, 1, upto - from);
-        lock_give(&f->lock);
+        for (uint64_t page = from; page < upto; page++)
+            file->there[page] = true;
         if (upto >= last)
             return true;
     }
@@ -85,7 +84,7 @@ static bool note_size(void *arg, const struct bucket_object *o, struct err *err)
         f->files = mem_realloc_array(f->files, s->capacity, sizeof *f->files);
     }
     f->files[f->files_count++] = (struct fetched_file){ .size_bytes = o->size_bytes,
-                                                        .there = mem_alloc((size_t)(o->size_bytes / FETCH_PAGE_BYTES) + 1) };
+                                                        .there = mem_alloc_array((size_t)(o->size_bytes / FETCH_PAGE_BYTES) + 1, sizeof(_Atomic bool)) };
     return true;
 }
 

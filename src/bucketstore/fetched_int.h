@@ -12,7 +12,7 @@
 struct fetched_file {
     struct fs_file *file;
     uint64_t size_bytes;
-    uint8_t *there; /* a byte a page */
+    _Atomic bool *there; /* of each page; never cleared */
 };
 struct fetched {
     struct bucket *bucket;

@@ -1,9 +1,12 @@
 /* Messages by the cursor of wire/pb.h. Encodings of chunks are one less here than in blocks. */
 #include "storeapi/messages.h"
 
+#include "base/mem.h"
 #include "crypto/hash.h"
 #include "model/matcher_message.h"
 #include "wire/pb.h"
+
+#include <stdlib.h>
 
 static bool damaged(struct err *err)
 {
@@ -327,6 +330,34 @@ int store_chunk_cmp(const struct store_chunk *a, const struct store_chunk *b)
         order = order ? order : str_cmp(q->bytes, p->bytes);
     }
     return order;
+}
+
+void store_chunks_add(struct store_chunks *all, const struct store_chunk *c)
+{
+    if (all->n == all->capacity) {
+        all->capacity = mem_grow(all->capacity, all->n + 1);
+        all->v = mem_realloc_array(all->v, all->capacity, sizeof *all->v);
+    }
+    all->v[all->n++] = *c;
+}
+
+static int by_time(const void *x, const void *y)
+{
+    return store_chunk_cmp(x, y);
+}
+
+void store_chunks_order(struct store_chunks *all)
+{
+    size_t ordered = 1, kept = 1;
+    while (ordered < all->n && store_chunk_cmp(&all->v[ordered - 1], &all->v[ordered]) < 0)
+        ordered++;
+    if (ordered >= all->n)
+        return;
+    qsort(all->v, all->n, sizeof *all->v, by_time);
+    for (size_t i = 1; i < all->n; i++)
+        if (store_chunk_cmp(&all->v[kept - 1], &all->v[i]) != 0)
+            all->v[kept++] = all->v[i];
+    all->n = kept;
 }
 
 /* ---- names and values ---- */

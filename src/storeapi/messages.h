@@ -34,6 +34,7 @@ struct store_request {
     size_t batch;          /* series in a frame; 0: one */
     struct str shard_of;   /* ShardInfo, as it came; empty: all series */
     struct select_hints hints; /* to be sent: step, range, function, grouping */
+    bool borrows_labels;   /* not on the wire: the asker is done with a series' list of labels when it pulls the next */
 };
 /* ERR_INVALID: damage, or a bad regular expression. Either way store_request_deinit(). */
 MUST_CHECK bool store_request_read(struct arena *a, enum store_question kind, struct str message, struct store_request *out, struct err *err);
@@ -72,6 +73,12 @@ bool store_chunk_next(struct str *rest, struct store_chunk *c, bool *failed);
 /* The order of a series' chunks: by mint, then maxt; of equal times those with the greater bytes come first, as upstream has it: which one a reader
  * keeps depends on it. 0: a copy. */
 int store_chunk_cmp(const struct store_chunk *a, const struct store_chunk *b);
+struct store_chunks { /* zeroed is empty; mem_free(v) */
+    struct store_chunk *v;
+    size_t n, capacity;
+};
+void store_chunks_add(struct store_chunks *all, const struct store_chunk *c);
+void store_chunks_order(struct store_chunks *all); /* and copies go */
 MUST_CHECK bool store_texts_read(struct arena *a, struct str message, struct strs *texts, struct strs *warnings, struct err *err);
 
 /* ---- who a store is ---- */

@@ -1,8 +1,11 @@
 /* A request's series are gathered first, labels only, put in order, and then written one by one while their chunks are read: what is held is
- * labels, not samples. */
+ * labels, not samples. Hundreds of blocks have much the same series: those are joined while they are gathered, so that labels are kept and
+ * sorted once. */
 #include "storeapi/serve.h"
 
+#include "base/map.h"
 #include "base/mem.h"
+#include "block/chunkenc/chunk.h"
 #include "storeapi/topics.h"
 #include "wire/pb.h"
 
@@ -11,10 +14,15 @@
 /* gRPC's codes, which io/grpc_server.h names. */
 enum { OK = 0, CANCELLED = 1, UNKNOWN = 2, INVALID_ARGUMENT = 3, RESOURCE_EXHAUSTED = 8, UNIMPLEMENTED = 12, UNAVAILABLE = 14 };
 
-struct row {
-    struct labels labels; /* as answered */
-    struct series *series;
-    size_t at; /* among all: of equal ones the first part's comes first */
+#define PREFETCH_AHEAD 4 /* the series of a row lie far apart */
+
+struct row { /* a series of the answer */
+    struct labels labels;
+    struct series **series; /* of the parts that have it */
+    size_t n, capacity;
+    size_t at;            /* among all: of equal ones the first comes first */
+    struct row *follower; /* what came after it in the last part that had it */
+    struct row *collides; /* another with its fingerprint */
 };
 struct serving {
     const struct store_source *source;
@@ -23,8 +31,12 @@ struct serving {
     struct store_part *parts;
     size_t parts_count;
     struct strs warnings;
-    struct row *rows;
+    struct row **rows;
     size_t rows_count, capacity;
+    struct map64 by_fingerprint;
+    struct arena scratch; /* of one series */
+    struct store_chunks chunks;
+    uint64_t samples; /* so far */
     struct buf frame;
     size_t batch_mark, batched;
     store_send *send;
@@ -72,14 +84,60 @@ static struct labels final_labels(struct arena *a, struct labels own, struct lab
     return (struct labels){ v, n };
 }
 
-static void add_row(struct serving *s, struct labels labels, struct series *series)
+static struct row *add_row(struct serving *s, struct labels labels)
 {
+    struct row *row = ARENA_NEW(&s->arena, struct row);
+    struct label *v = arena_alloc_array(&s->arena, labels.n, sizeof *v);
+    for (size_t i = 0; i < labels.n; i++)
+        v[i] = labels.v[i];
+    *row = (struct row){ .labels = { v, labels.n }, .at = s->rows_count };
     if (s->rows_count == s->capacity) {
         s->capacity = mem_grow(s->capacity, s->rows_count + 1);
-        s->rows = mem_realloc_array(s->rows, s->capacity, sizeof *s->rows);
+        s->rows = mem_realloc_array(s->rows, s->capacity, sizeof(struct row *));
     }
-    s->rows[s->rows_count] = (struct row){ labels, series, s->rows_count };
-    s->rows_count++;
+    return s->rows[s->rows_count++] = row;
+}
+
+static struct row *row_of(struct serving *s, const struct row *before, struct labels labels)
+{
+    /* Of a leaf's series that have become equal each is told for itself, in its own order: which samples a reader keeps depends on it. */
+    if (s->source->is_leaf)
+        return add_row(s, labels);
+    if (before && before->follower && labels_eq(before->follower->labels, labels))
+        return before->follower;
+    const fingerprint key = labels_fingerprint(labels);
+    struct row *row = map64_get(&s->by_fingerprint, key);
+    while (row && !labels_eq(row->labels, labels))
+        row = row->collides;
+    if (!row) {
+        row = add_row(s, labels);
+        row->collides = map64_put(&s->by_fingerprint, key, row);
+    }
+    return row;
+}
+
+/* Returns its row; `before` is that of the part's last series, or NULL. */
+static struct row *add_series(struct serving *s, struct row *before, struct labels labels, struct series *series)
+{
+    struct row *row = row_of(s, before, labels);
+    if (before)
+        before->follower = row;
+    if (row->n == row->capacity) {
+        row->capacity = 2 * row->n + 1; /* not mem_grow(): millions of rows may have one */
+        row->series = mem_realloc_array(row->series, row->capacity, sizeof(struct series *));
+    }
+    row->series[row->n++] = series;
+    return row;
+}
+
+static size_t rows_answered(const struct serving *s)
+{
+    return s->q.limit && !s->source->is_leaf && s->q.limit < s->rows_count ? s->q.limit : s->rows_count;
+}
+
+static bool has_too_many_series(const struct serving *s)
+{
+    return s->source->series_max && rows_answered(s) > s->source->series_max;
 }
 
 static bool gather_part(struct serving *s, const struct store_part *p, struct err *err)
@@ -87,6 +145,7 @@ static bool gather_part(struct serving *s, const struct store_part *p, struct er
     struct matchers own;
     struct series_set *set;
     struct series *series = NULL;
+    struct row *row = NULL;
     const struct select_hints hints = { .mint = s->q.mint, .maxt = s->q.maxt, .function = s->q.skip_chunks ? STR("series") : STR_EMPTY };
     if (!matchers_of_part(&s->arena, &s->q.matchers, p->external, &own))
         return true;
@@ -97,79 +156,83 @@ static bool gather_part(struct serving *s, const struct store_part *p, struct er
     while (series_set_next(set, &series, err)) {
         if (!series)
             return true;
-        struct labels ls = final_labels(&s->arena, series->labels, p->external, &s->q.without);
+        arena_reset(&s->scratch);
+        struct labels ls = final_labels(&s->scratch, series->labels, p->external, &s->q.without);
         if (s->arena.used_bytes > s->memory_max)
             return err_set(err, ERR_LIMIT, "too many series; use narrower matchers");
         if (s->q.shard_of.n == 0 || store_request_wants(&s->q, ls))
-            add_row(s, ls, series);
+            row = add_series(s, row, ls, series);
+        if (has_too_many_series(s))
+            return err_set(err, ERR_LIMIT, "more than the limit of %llu series in one request", (unsigned long long)s->source->series_max);
     }
     return false;
 }
 
 static int by_labels(const void *x, const void *y)
 {
-    const struct row *a = x, *b = y;
+    const struct row *a = *(struct row *const *)x, *b = *(struct row *const *)y;
     int order = labels_cmp_prometheus(a->labels, b->labels);
     return order ? order : a->at < b->at ? -1 : 1;
 }
 
-/* Chunks of one answered series: written as they come, or, where they come from several, gathered first. */
-struct chunks {
-    struct serving *s;
-    struct store_chunk *v; /* NULL: written at once */
-    size_t n, capacity;
-    struct arena *memory;
-};
-
-static bool take_chunk(void *arg, const struct encoded_chunk *e, struct err *err)
+/* What the request wants of it. */
+static bool read_chunk(struct serving *s, const struct encoded_chunk *e, struct store_chunk *out, struct err *err)
 {
-    struct chunks *c = arg;
-    struct store_chunk chunk = { .mint = e->mint, .maxt = e->maxt };
+    const uint64_t samples_max = s->source->samples_max;
     struct aggr_chunk aggr;
-    if (e->encoding == CHUNK_AGGR) {
-        if (!aggr_chunk_decode(e->bytes, &aggr, err))
-            return false;
-        for (size_t i = 0; i < AGGREGATES; i++)
-            if (c->s->q.aggregates & 2u << i)
-                chunk.parts[1 + i] = aggr.parts[i];
-    } else {
-        chunk.parts[STORE_RAW] = (struct aggr_part){ e->encoding, e->bytes };
-    }
-    if (!c->memory) {
-        store_chunk_write(&c->s->frame, &chunk);
+    *out = (struct store_chunk){ .mint = e->mint, .maxt = e->maxt };
+    if (samples_max && (s->samples += chunk_samples(e->encoding, e->bytes)) > samples_max)
+        return err_set(err, ERR_LIMIT, "more than the limit of %llu samples in one request", (unsigned long long)samples_max);
+    if (e->encoding != CHUNK_AGGR) {
+        out->parts[STORE_RAW] = (struct aggr_part){ e->encoding, e->bytes };
         return true;
     }
-    for (size_t i = 0; i < STORE_PARTS; i++)
-        chunk.parts[i].bytes = arena_str(c->memory, chunk.parts[i].bytes);
-    if (c->n == c->capacity) {
-        c->capacity = mem_grow(c->capacity, c->n + 1);
-        c->v = mem_realloc_array(c->v, c->capacity, sizeof *c->v);
-    }
-    c->v[c->n++] = chunk;
+    if (!aggr_chunk_decode(e->bytes, &aggr, err))
+        return false;
+    for (size_t i = 0; i < AGGREGATES; i++)
+        if (s->q.aggregates & 2u << i)
+            out->parts[1 + i] = aggr.parts[i];
     return true;
 }
 
-static int by_time(const void *x, const void *y)
+static bool write_chunk(void *arg, const struct encoded_chunk *e, struct err *err)
 {
-    return store_chunk_cmp(x, y);
+    struct serving *s = arg;
+    struct store_chunk chunk;
+    if (!read_chunk(s, e, &chunk, err))
+        return false;
+    store_chunk_write(&s->frame, &chunk);
+    return true;
 }
 
-static bool write_chunks(struct serving *s, const struct row *rows, size_t n, struct err *err)
+static bool keep_chunk(void *arg, const struct encoded_chunk *e, struct err *err)
 {
-    struct arena memory;
-    struct chunks c = { .s = s, .memory = n > 1 ? &memory : NULL };
-    bool ok = true;
-    arena_init(&memory, ARENA_NO_LIMIT);
-    for (size_t i = 0; ok && i < n; i++)
-        ok = series_chunks(rows[i].series, s->q.mint, s->q.maxt, take_chunk, &c, err);
-    if (ok && c.n)
-        qsort(c.v, c.n, sizeof *c.v, by_time);
-    for (size_t i = 0; ok && i < c.n; i++)
-        if (i == 0 || store_chunk_cmp(&c.v[i - 1], &c.v[i]) != 0) /* a copy says nothing */
-            store_chunk_write(&s->frame, &c.v[i]);
-    mem_free(c.v);
-    arena_deinit(&memory);
-    return ok;
+    struct serving *s = arg;
+    struct store_chunk chunk;
+    if (!read_chunk(s, e, &chunk, err))
+        return false;
+    for (size_t i = 0; i < STORE_PARTS; i++)
+        if (chunk.parts[i].encoding != CHUNK_NONE)
+            chunk.parts[i].bytes = arena_str(&s->scratch, chunk.parts[i].bytes);
+    store_chunks_add(&s->chunks, &chunk);
+    return true;
+}
+
+/* As they come, or, where they come from several parts, once they are in order. */
+static bool write_chunks(struct serving *s, const struct row *row, struct err *err)
+{
+    arena_reset(&s->scratch);
+    s->chunks.n = 0;
+    for (size_t i = 0; i < row->n; i++) {
+        if (i + PREFETCH_AHEAD < row->n)
+            __builtin_prefetch(row->series[i + PREFETCH_AHEAD]);
+        if (!series_chunks(row->series[i], s->q.mint, s->q.maxt, row->n > 1 ? keep_chunk : write_chunk, s, err))
+            return false;
+    }
+    store_chunks_order(&s->chunks);
+    for (size_t i = 0; i < s->chunks.n; i++)
+        store_chunk_write(&s->frame, &s->chunks.v[i]);
+    return true;
 }
 
 static bool flush(struct serving *s)
@@ -183,12 +246,12 @@ static bool flush(struct serving *s)
     return !s->gone;
 }
 
-static bool write_series(struct serving *s, const struct row *rows, size_t n, struct err *err)
+static bool write_series(struct serving *s, const struct row *row, struct err *err)
 {
     if (s->q.batch > 1 && s->batched == 0)
         s->batch_mark = pb_begin(&s->frame, 4);
-    size_t mark = store_series_begin(&s->frame, rows[0].labels);
-    if (!s->q.skip_chunks && !write_chunks(s, rows, n, err))
+    size_t mark = store_series_begin(&s->frame, row->labels);
+    if (!s->q.skip_chunks && !write_chunks(s, row, err))
         return false;
     store_series_end(&s->frame, mark);
     s->batched++;
@@ -217,19 +280,14 @@ static bool warn(struct serving *s)
 
 static bool serve_series(struct serving *s, struct err *err)
 {
-    size_t left = s->q.limit && !s->source->is_leaf ? s->q.limit : SIZE_MAX;
     for (size_t i = 0; i < s->parts_count; i++)
         if (!gather_part(s, &s->parts[i], err))
             return false;
     if (s->rows_count)
-        qsort(s->rows, s->rows_count, sizeof *s->rows, by_labels);
-    for (size_t i = 0, same; i < s->rows_count && left; i += same, left--) {
-        /* Of a leaf's series that have become equal each is told for itself, in its own order: which samples a reader keeps depends on it. */
-        for (same = 1; !s->source->is_leaf && i + same < s->rows_count && labels_eq(s->rows[i].labels, s->rows[i + same].labels);)
-            same++;
-        if (!write_series(s, &s->rows[i], same, err))
+        qsort(s->rows, s->rows_count, sizeof(struct row *), by_labels);
+    for (size_t i = 0; i < rows_answered(s); i++)
+        if (!write_series(s, s->rows[i], err))
             return false;
-    }
     return (flush(s) && warn(s)) || err_set(err, ERR_CANCELLED, "the client has gone");
 }
 
@@ -334,15 +392,22 @@ static bool serve_store(const struct store_source *source, enum store_question k
 {
     struct serving s = { .source = source, .send = send, .arg = arg };
     arena_init(&s.arena, ARENA_NO_LIMIT);
+    arena_init(&s.scratch, ARENA_NO_LIMIT);
     s.memory_max = memory_max;
-    bool ok = store_request_read(&s.arena, kind, message, &s.q, err) &&
-              source->open(source->arg, &s.arena, &s.q, &s.parts, &s.parts_count, &s.warnings, err);
+    bool ok = store_request_read(&s.arena, kind, message, &s.q, err);
+    s.q.borrows_labels = true;
+    ok = ok && source->open(source->arg, &s.arena, &s.q, &s.parts, &s.parts_count, &s.warnings, err);
     if (ok)
         ok = kind == STORE_ASKS_SERIES ? serve_series(&s, err) : serve_texts(&s, kind == STORE_ASKS_NAMES, err);
     for (size_t i = 0; i < s.parts_count; i++)
         querier_close(s.parts[i].querier);
     store_request_deinit(&s.q);
+    for (size_t i = 0; i < s.rows_count; i++)
+        mem_free(s.rows[i]->series);
     mem_free(s.rows);
+    mem_free(s.chunks.v);
+    map64_deinit(&s.by_fingerprint);
+    arena_deinit(&s.scratch);
     buf_deinit(&s.frame);
     arena_deinit(&s.arena);
     return ok;

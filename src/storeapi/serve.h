@@ -28,6 +28,7 @@ struct store_source {
     /* Answers queries (thanos.Query); *stop is not 0 when it has to end. False: the method is none of them. NULL: there are none. */
     bool (*query)(void *arg, struct str method, struct str message, const _Atomic int *stop, store_send *send, void *send_arg, int *status, struct err *err);
     void *arg;
+    uint64_t series_max, samples_max; /* of one request, which fails beyond them; samples count by whole chunks. 0: any number */
     bool is_leaf; /* one set of external labels: a request that asks for nothing else is an error, as a sidecar has it */
 };
 

@@ -34,7 +34,7 @@ struct query_options_given {
     bool client_tls, client_insecure, automatic, partial, rule_partial, target_partial, metadata_partial, exemplar_partial, x_functions, dynamic_lookback,
         enforce_tenancy, cache;
     int64_t timeout_ms, concurrency, select_concurrency, lookback_ms, interval_ms, step_ms, instant_resolution_ms, metadata_range_ms;
-    int64_t info_timeout_ms, unhealthy_ms, dns_ms, response_timeout_ms, sd_ms, sd_config_ms, series_max, samples_max, batch;
+    int64_t info_timeout_ms, unhealthy_ms, dns_ms, response_timeout_ms, sd_ms, sd_config_ms, batch;
 };
 
 #define F(kind, field, name, fallback, help, ...) ROLE_FLAG(struct query_options_given, kind, field, name, fallback, help, __VA_ARGS__)
@@ -63,8 +63,6 @@ static const struct flag flags[] = {
     F(STR, sd_resolver, "store.sd-dns-resolver", "miekgdns", OLD, .hidden = true, .inactive = true),
     F(PROM_DURATION, unhealthy_ms, "store.unhealthy-timeout", "5m", "Timeout before an unhealthy store is cleaned from the store UI page."),
     F(PROM_DURATION, response_timeout_ms, "store.response-timeout", "0ms", "If a store does not answer within this time, the answer is without it. 0: the query's timeout."),
-    F(I64, series_max, "store.limits.request-series", "0", OLD, .inactive = true),
-    F(I64, samples_max, "store.limits.request-samples", "0", OLD, .inactive = true),
     F(STRS, replica_labels, "query.replica-label", NULL, "Labels to treat as a replica indicator along which data is deduplicated. May be repeated, or a comma separated list.", .placeholder = "LABEL"),
     F(STRS, partition_labels, "query.partition-label", NULL, OLD, .inactive = true),
     F(STRS, selector_labels, "selector-label", NULL, OLD, .inactive = true),

@@ -47,7 +47,7 @@ struct rule_options_given {
     struct str alert_config, alert_config_file, alert_url, alert_template, relabel, relabel_file, write_config, write_config_file;
     struct str meta_file, hash_func, request_log, request_log_file;
     int64_t block_ms, retention_ms, resend_ns, interval_ns, offset_ns, outage_ns, grace_ns, concurrency;
-    int64_t query_files_ns, query_dns_ns, query_step_ns, alert_timeout_ns, alert_dns_ns, upload_concurrency, series_max, samples_max;
+    int64_t query_files_ns, query_dns_ns, query_step_ns, alert_timeout_ns, alert_dns_ns, upload_concurrency;
     bool no_lock, wal_compression, x_functions, native_histograms, only_prometheus, upload_compacted, ignore_block_size, go_on, skip_corrupted;
 };
 
@@ -105,8 +105,6 @@ static const struct flag flags[] = {
     F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "the file to store shipper metadata in"),
     F(I64, upload_concurrency, "shipper.upload-concurrency", "0", OLD, .inactive = true),
     F(ENUM, hash_func, "hash-func", "", "Specify which hash function to use when calculating the hashes of produced files.", .choices = ",SHA256"),
-    F(I64, series_max, "store.limits.request-series", "0", OLD, .inactive = true),
-    F(I64, samples_max, "store.limits.request-samples", "0", OLD, .inactive = true),
     F(STR, request_log, "request.logging-config", "", OLD, .inactive = true),
     F(STR, request_log_file, "request.logging-config-file", "", OLD, .inactive = true),
 };

@@ -29,7 +29,7 @@ struct sidecar_options {
     struct str url, client, client_file, tsdb_path, min_time, meta_file, hash_func;
     int64_t ready_timeout_ms, config_interval_ms, config_timeout_ms;
     bool upload_compacted, ignore_block_size, go_on, skip_corrupted;
-    int64_t upload_concurrency, series_max, samples_max;
+    int64_t upload_concurrency;
     struct str request_log, request_log_file;
     struct str reload_config, reload_output, reload_method, reload_process;
     struct str_list reload_rules;
@@ -64,8 +64,6 @@ static const struct flag flags[] = {
     F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "the file to store shipper metadata in"),
     F(I64, upload_concurrency, "shipper.upload-concurrency", "0", "Accepted for compatibility: large files go in parts, several at once.", .inactive = true),
     F(ENUM, hash_func, "hash-func", "", "Specify which hash function to use when calculating the hashes of produced files.", .choices = ",SHA256"),
-    F(I64, series_max, "store.limits.request-series", "0", "Accepted for compatibility.", .inactive = true),
-    F(I64, samples_max, "store.limits.request-samples", "0", "Accepted for compatibility.", .inactive = true),
     F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Start of time range limit to serve: RFC 3339, or a duration relative to current time, such as -1d."),
 };
 static const struct command command = { .flags = flags, .flags_count = ARRAY_LEN(flags) };

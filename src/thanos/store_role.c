@@ -19,7 +19,7 @@ struct store_options_given {
     int64_t sync_ms, consistency_delay_ms, marks_delay_ms, concurrency, sync_concurrency, meta_concurrency;
     int64_t index_cache_bytes, chunk_pool_bytes;
     struct str web_label, index_cache, index_cache_file, caching_bucket, caching_bucket_file, request_log, request_log_file, discovery, lazy_strategy;
-    int64_t matchers_max, touched_max, old_samples_max, series_max, samples_max, downloaded_max, posting_sampling, lazy_idle_ms;
+    int64_t matchers_max, touched_max, old_samples_max, downloaded_max, posting_sampling, lazy_idle_ms;
     double key_ratio;
     bool lazy, lazy_postings, cached_headers, web_disabled, admin_disabled;
     struct role_web_options web;
@@ -42,10 +42,8 @@ static const struct flag flags[] = {
     F(PROM_DURATION, consistency_delay_ms, "consistency-delay", "0s", "Minimum age of all blocks before they are being read."),
     F(PROM_DURATION, marks_delay_ms, "ignore-deletion-marks-delay", "24h", "Blocks that were marked for deletion longer ago are not served."),
     F(I64, concurrency, "store.grpc.series-max-concurrency", "20", "Maximum number of concurrent calls."),
-    F(I64, series_max, "store.limits.request-series", "0", "Accepted for compatibility.", .inactive = true),
-    F(I64, samples_max, "store.limits.request-samples", "0", "Accepted for compatibility.", .inactive = true),
-    F(I64, touched_max, "store.grpc.touched-series-limit", "0", "Accepted for compatibility.", .inactive = true),
-    F(I64, old_samples_max, "store.grpc.series-sample-limit", "0", "Accepted for compatibility.", .inactive = true),
+    F(I64, touched_max, "store.grpc.touched-series-limit", "0", "The older name of --store.limits.request-series."),
+    F(I64, old_samples_max, "store.grpc.series-sample-limit", "0", "The older name of --store.limits.request-samples."),
     F(BYTES, downloaded_max, "store.grpc.downloaded-bytes-limit", "0", "Accepted for compatibility.", .inactive = true),
     F(BOOL, cached_headers, "cache-index-header", "true", "Accepted for compatibility: indexes are mapped files.", .inactive = true),
     F(I64, matchers_max, "matcher-cache-size", "0", "Accepted for compatibility.", .inactive = true),
@@ -125,7 +123,10 @@ static bool open_store(struct store_role *r, struct err *err)
         !role_time("max-time", o->max_time, clock_wall_ms(), &s.filter.maxt, err) || !fs_mkdir_all(s.fs, o->data_dir, err))
         return false;
     r->store = bucket_store_new(&s);
-    r->server = role_grpc_start(&o->grpc, bucket_store_source(r->store), o->concurrency, err);
+    struct role_grpc_options grpc = o->grpc;
+    grpc.series_max = grpc.series_max ? grpc.series_max : o->touched_max;
+    grpc.samples_max = grpc.samples_max ? grpc.samples_max : o->old_samples_max;
+    r->server = role_grpc_start(&grpc, bucket_store_source(r->store), o->concurrency, err);
     return r->server != NULL;
 }
 
