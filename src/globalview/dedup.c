@@ -113,14 +113,21 @@ static bool add_average(struct lane *l, const struct store_chunk *k, struct err 
     return ok;
 }
 
+/* The aggregate that is wished for, else the samples. */
+static const struct aggr_part *part_for(const struct store_chunk *k, enum view_wish wish)
+{
+    const struct aggr_part *part = &k->parts[1 + aggregates[wish]];
+    return wish != WISH_AVERAGE && part->encoding != CHUNK_NONE ? part : &k->parts[STORE_RAW];
+}
+
 static bool add_chunk(struct lane *l, const struct store_chunk *k, enum view_wish wish, struct err *err)
 {
-    const struct aggr_part *raw = &k->parts[STORE_RAW], *part = &k->parts[1 + aggregates[wish]];
+    const struct aggr_part *part = part_for(k, wish);
     if (wish == WISH_COUNTER)
-        return add_counter(l, part->encoding != CHUNK_NONE ? part : raw, err);
-    if (wish == WISH_AVERAGE && raw->encoding == CHUNK_NONE)
+        return add_counter(l, part, err);
+    if (wish == WISH_AVERAGE && part->encoding == CHUNK_NONE)
         return add_average(l, k, err);
-    if (!aggr_part_read(wish != WISH_AVERAGE && part->encoding != CHUNK_NONE ? part : raw, &l->memory, err))
+    if (!aggr_part_read(part, &l->memory, err))
         return false;
     push_columns(l, &l->memory);
     return true;
@@ -263,10 +270,51 @@ static void merge_lanes(const struct lanes *all, bool is_counter, int64_t mint, 
     mem_free(pairs);
 }
 
+/* ---- the usual case: nothing to choose ---- */
+
+/* One lane of floats that are read as they are. */
+static bool is_plain(const struct view_series *s)
+{
+    for (size_t i = 0; i < s->n; i++)
+        if (part_for(&s->v[i], s->wish)->encoding != CHUNK_XOR || (s->dedup && i && s->v[i].mint <= s->v[i - 1].maxt))
+            return false;
+    return true;
+}
+
+/* What a lane would give, decoded straight into `out`. */
+static bool read_plain(const struct view_series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+{
+    const size_t from = out->n;
+    size_t n = from;
+    for (size_t i = 0; i < s->n; i++)
+        if (!aggr_part_read(part_for(&s->v[i], s->wish), out, err))
+            return false;
+    if (s->wish == WISH_COUNTER)
+        counter_replay_columns(&(struct counter_replay){ 0 }, out, from);
+    const int64_t first = s->mint, last = s->maxt;
+    int64_t newest = 0;
+    bool began = false;
+    for (size_t i = from, end = out->n; i < end; i++) {
+        const int64_t t = out->t[i];
+        if (t < first || t > last || (began && t <= newest))
+            continue;
+        began = true;
+        newest = t;
+        if (t >= mint && t <= maxt) {
+            out->t[n] = t;
+            out->v[n++] = out->v[i];
+        }
+    }
+    out->n = n;
+    return true;
+}
+
 bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     struct lanes all = { 0 };
     bool ok = true;
+    if (is_plain(s))
+        return read_plain(s, mint, maxt, out, err);
     for (size_t i = 0; ok && i < s->n; i++) {
         struct lane *l = lane_for(&all, &s->v[i], s->dedup);
         l->mint = s->mint;

@@ -164,34 +164,16 @@ static void free_answers(struct asking *a, size_t from)
 
 /* ---- a series ---- */
 
-static int by_time(const void *a, const void *b)
+static bool chunks_of(const struct joined_series *s, struct store_chunks *out, struct err *err)
 {
-    return store_chunk_cmp(a, b);
-}
-
-static bool chunks_of(const struct joined_series *s, struct store_chunk **out, size_t *n, struct err *err)
-{
-    size_t capacity = 0, kept = 0;
     bool failed = false;
-    *out = NULL;
-    *n = 0;
     for (size_t i = 0; i < s->parts_count; i++) {
         struct str rest = s->parts[i].message;
         struct store_chunk c;
-        while (store_chunk_next(&rest, &c, &failed)) {
-            if (*n == capacity) {
-                capacity = mem_grow(capacity, *n + 1);
-                *out = mem_realloc_array(*out, capacity, sizeof **out);
-            }
-            (*out)[(*n)++] = c;
-        }
+        while (store_chunk_next(&rest, &c, &failed))
+            store_chunks_add(out, &c);
     }
-    if (*n)
-        qsort(*out, *n, sizeof **out, by_time);
-    for (size_t i = 0; i < *n; i++)
-        if (i == 0 || store_chunk_cmp(&(*out)[kept - 1], &(*out)[i]) != 0)
-            (*out)[kept++] = (*out)[i];
-    *n = kept;
+    store_chunks_order(out);
     return !failed || err_set(err, ERR_INVALID, "a store sent a damaged chunk");
 }
 
@@ -200,11 +182,12 @@ static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct 
     const struct joined_series *s = container_of(base, struct joined_series, base);
     struct view_series v = { .wish = s->wish, .mint = s->q->base.mint, .maxt = s->q->base.maxt,
                               .dedup = s->q->from->o.dedup && s->q->from->o.replica_labels.n, .is_counter = s->is_counter };
-    struct store_chunk *chunks;
-    bool ok = chunks_of(s, &chunks, &v.n, err);
-    v.v = chunks;
+    struct store_chunks chunks = { 0 };
+    bool ok = chunks_of(s, &chunks, err);
+    v.v = chunks.v;
+    v.n = chunks.n;
     ok = ok && view_series_read(&v, mint, maxt, out, err);
-    mem_free(chunks);
+    mem_free(chunks.v);
     return ok;
 }
 
@@ -212,11 +195,11 @@ static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct 
 static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
 {
     const struct joined_series *s = container_of(base, struct joined_series, base);
-    struct store_chunk *v;
+    struct store_chunks chunks = { 0 };
     struct buf aggr = { 0 };
-    size_t n;
-    bool ok = chunks_of(s, &v, &n, err);
-    for (size_t i = 0; ok && i < n; i++) {
+    bool ok = chunks_of(s, &chunks, err);
+    const struct store_chunk *v = chunks.v;
+    for (size_t i = 0; ok && i < chunks.n; i++) {
         const struct aggr_part *raw = &v[i].parts[STORE_RAW];
         struct encoded_chunk e = { v[i].mint, v[i].maxt, raw->encoding, raw->bytes };
         if (v[i].maxt < mint || v[i].mint > maxt)
@@ -232,7 +215,7 @@ static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk
         ok = visit(arg, &e, err);
     }
     buf_deinit(&aggr);
-    mem_free(v);
+    mem_free(chunks.v);
     return ok;
 }
 

@@ -5,8 +5,6 @@
 #include "block/chunkenc/chunk.h"
 #include "block/chunkenc/xor.h"
 
-#include <math.h>
-
 void aggr_chunk_encode(const struct aggr_chunk *c, struct buf *out)
 {
     for (size_t i = 0; i < AGGREGATES; i++) {
@@ -55,17 +53,17 @@ bool aggr_part_read(const struct aggr_part *p, struct columns *out, struct err *
     return true;
 }
 
-bool counter_replay_step(struct counter_replay *r, int64_t t, double v, double *total)
+void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t from)
 {
-    if (isnan(v) || (r->began && t < r->t))
-        return false;
-    bool is_new = !r->began || t > r->t;
-    if (is_new) {
-        r->total = !r->began ? v : v >= r->last ? r->total + (v - r->last) : r->total + v;
-        r->t = t;
-        r->began = true;
-        *total = r->total;
+    struct counter_replay own = *r; /* stays in registers */
+    size_t n = from;
+    for (size_t i = from, end = c->n; i < end; i++) {
+        double total;
+        if (counter_replay_step(&own, c->t[i], c->v[i], &total)) {
+            c->t[n] = c->t[i];
+            c->v[n++] = total;
+        }
     }
-    r->last = v;
-    return is_new;
+    c->n = n;
+    *r = own;
 }

@@ -15,6 +15,8 @@
 
 #include "storage/storage.h"
 
+#include <math.h>
+
 #define CHUNK_AGGR 0xff
 
 enum aggregate { AGGR_COUNT, AGGR_SUM, AGGR_MIN, AGGR_MAX, AGGR_COUNTER, AGGREGATES };
@@ -40,6 +42,21 @@ struct counter_replay {
     double last, total;
 };
 /* True: *total is the value at t. False: the point says nothing new (NaN, an older time, the last raw value). */
-bool counter_replay_step(struct counter_replay *r, int64_t t, double v, double *total);
+static inline bool counter_replay_step(struct counter_replay *r, int64_t t, double v, double *total)
+{
+    if (isnan(v) || (r->began && t < r->t))
+        return false;
+    bool is_new = !r->began || t > r->t;
+    if (is_new) {
+        r->total = !r->began ? v : v >= r->last ? r->total + (v - r->last) : r->total + v;
+        r->t = t;
+        r->began = true;
+        *total = r->total;
+    }
+    r->last = v;
+    return is_new;
+}
+/* The same in place, for the floats from the index `from` on. */
+void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t from);
 
 #endif
