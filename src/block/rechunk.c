@@ -9,12 +9,17 @@
 #include "block/chunkenc/histogram.h"
 #include "block/chunkenc/xor.h"
 
-void raw_samples_push(struct raw_samples *s, const struct raw_sample *x)
+static void reserve(struct raw_samples *s, size_t extra)
 {
-    if (s->n == s->capacity) {
-        s->capacity = mem_grow(s->capacity, s->n + 1);
+    if (extra > s->capacity - s->n) {
+        s->capacity = mem_grow(s->capacity, s->n + extra);
         s->v = mem_realloc_array(s->v, s->capacity, sizeof *s->v);
     }
+}
+
+void raw_samples_push(struct raw_samples *s, const struct raw_sample *x)
+{
+    reserve(s, 1);
     s->v[s->n++] = *x;
 }
 
@@ -26,7 +31,7 @@ void raw_samples_deinit(struct raw_samples *s)
 
 static bool kept(int64_t t, int64_t mint, int64_t maxt, const struct intervals *gone)
 {
-    return t >= mint && t <= maxt && !intervals_contain(gone, t, t);
+    return t >= mint && t <= maxt && !(gone && intervals_contain(gone, t, t));
 }
 
 static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t maxt, const struct intervals *gone,
@@ -34,11 +39,10 @@ static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t m
 {
     struct columns columns = { 0 };
     bool ok = chunk_decode(c->encoding, c->bytes, mint, maxt, &columns, err);
-    for (size_t i = 0; ok && i < columns.n; i++) {
-        struct raw_sample s = { .t = columns.t[i], .v = f64_bits(columns.v[i]) };
-        if (kept(s.t, mint, maxt, gone))
-            raw_samples_push(out, &s);
-    }
+    reserve(out, columns.n);
+    for (size_t i = 0; ok && i < columns.n; i++)
+        if (kept(columns.t[i], mint, maxt, gone))
+            out->v[out->n++] = (struct raw_sample){ .t = columns.t[i], .v = f64_bits(columns.v[i]) };
     columns_deinit(&columns);
     return ok;
 }

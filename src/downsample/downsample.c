@@ -20,8 +20,11 @@ void downsampler_deinit(struct downsampler *d)
 {
     raw_samples_deinit(&d->samples);
     columns_deinit(&d->columns);
-    for (size_t i = 0; i < AGGREGATES; i++)
+    for (size_t i = 0; i < AGGREGATES; i++) {
         mem_free(d->parts[i].bytes);
+        mem_free(d->windows.v[i]);
+    }
+    mem_free(d->windows.t);
     buf_deinit(&d->encoded);
 }
 
@@ -33,11 +36,6 @@ size_t chunks_wanted(int64_t mint, int64_t maxt, int64_t from_ms, int64_t to_ms,
     while (points / n > CHUNK_POINTS_MAX)
         n++;
     return n;
-}
-
-bool check_order(int64_t before, int64_t t, struct err *err)
-{
-    return t >= before || err_set(err, ERR_CORRUPT, "chunks of one series overlap at %lld", (long long)t);
 }
 
 bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err)

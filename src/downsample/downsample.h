@@ -18,10 +18,16 @@
 #include "block/chunkenc/xor.h"
 #include "block/rechunk.h"
 
+struct float_windows { /* of one chunk */
+    int64_t *t;
+    double *v[AGGREGATES];
+    size_t n, capacity;
+};
 struct downsampler {
     int64_t from_ms, to_ms; /* resolutions; from 0: raw */
     struct raw_samples samples;
     struct columns columns;
+    struct float_windows windows;
     struct xor_chunk parts[AGGREGATES];
     struct buf encoded;
 };

@@ -14,7 +14,10 @@ static inline int64_t window_end(int64_t t, int64_t resolution_ms)
 size_t chunks_wanted(int64_t mint, int64_t maxt, int64_t from_ms, int64_t to_ms, size_t samples);
 
 /* ERR_CORRUPT where times go back, as those of chunks that overlap do. */
-MUST_CHECK bool check_order(int64_t before, int64_t t, struct err *err);
+static inline MUST_CHECK bool check_order(int64_t before, int64_t t, struct err *err)
+{
+    return t >= before || err_set(err, ERR_CORRUPT, "chunks of one series overlap at %lld", (long long)t);
+}
 /* ERR_LIMIT unless a chunk has room for the windows of n samples from mint to maxt. */
 MUST_CHECK bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err);
 

@@ -1,73 +1,75 @@
 /* Windows of floats. The order of additions is upstream's, because sums are compared bit for bit. */
 #include "downsample/downsample_int.h"
 
+#include "base/mem.h"
+
 #include <float.h>
 #include <math.h>
 
-struct window {
-    uint64_t samples; /* of the chunk so far */
-    double count, sum, min, max;
-    double counter, last; /* since the chunk began */
-};
-
-static void window_begin(struct window *w)
+/* As window_end(), without dividing where t is in the window after the one that ends at `before`. */
+static int64_t next_end(int64_t before, int64_t t, int64_t resolution_ms)
 {
-    w->count = w->sum = 0;
-    w->min = DBL_MAX;
-    w->max = -DBL_MAX;
+    const bool is_next = before >= 0 && t - before <= resolution_ms && t <= INT64_MAX - resolution_ms;
+    return is_next ? before + resolution_ms : window_end(t, resolution_ms);
 }
 
-static void window_add(struct window *w, double v)
+/* Of d->columns, which are not empty, into d->windows. */
+static void make_windows(struct downsampler *d)
 {
-    if (w->samples++ == 0)
-        w->counter = v;
-    else
-        w->counter += v < w->last ? v : v - w->last; /* lower: it began anew */
-    w->last = v;
-    w->sum += v;
-    w->count++;
-    w->min = v < w->min ? v : w->min;
-    w->max = v > w->max ? v : w->max;
-}
-
-typedef void window_done(void *arg, int64_t t, const struct window *w);
-
-/* Shows each window; returns the time of the last. */
-static int64_t each_window(const int64_t *t, const double *v, size_t n, int64_t resolution_ms, window_done *done, void *arg)
-{
-    struct window w = { 0 };
-    int64_t end = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (i == 0 || t[i] > end) {
-            if (i > 0)
-                done(arg, end, &w);
-            window_begin(&w);
-            end = window_end(t[i], resolution_ms);
-            end = end < t[n - 1] ? end : t[n - 1];
-        }
-        window_add(&w, v[i]);
+    struct float_windows *w = &d->windows;
+    const int64_t *t = d->columns.t, resolution_ms = d->to_ms;
+    const double *v = d->columns.v;
+    const size_t n = d->columns.n;
+    size_t made = 0;
+    double counter = v[0];
+    int64_t end = -1;
+    if (n > w->capacity) {
+        w->capacity = mem_grow(w->capacity, n);
+        w->t = mem_realloc_array(w->t, w->capacity, sizeof *w->t);
+        for (size_t a = 0; a < AGGREGATES; a++)
+            w->v[a] = mem_realloc_array(w->v[a], w->capacity, sizeof(double));
     }
-    done(arg, end, &w);
-    return end;
+    for (size_t i = 0; i < n; made++) {
+        double count = 0, sum = 0, min = DBL_MAX, max = -DBL_MAX;
+        end = next_end(end, t[i], resolution_ms);
+        do {
+            if (i > 0)
+                counter += v[i] < v[i - 1] ? v[i] : v[i] - v[i - 1]; /* lower: it began anew */
+            sum += v[i];
+            count++;
+            min = v[i] < min ? v[i] : min;
+            max = v[i] > max ? v[i] : max;
+        } while (++i < n && t[i] <= end);
+        w->t[made] = end < t[n - 1] ? end : t[n - 1];
+        w->v[AGGR_COUNT][made] = count;
+        w->v[AGGR_SUM][made] = sum;
+        w->v[AGGR_MIN][made] = min;
+        w->v[AGGR_MAX][made] = max;
+        w->v[AGGR_COUNTER][made] = counter;
+    }
+    w->n = made;
 }
 
 /* ---- the chunk that is being made ---- */
 
 struct making {
     struct xor_chunk *parts;
-    enum aggregate which; /* of the pass over one aggregate */
     int64_t mint, maxt;
 };
 
-static void put(struct making *m, enum aggregate a, int64_t t, double v)
+static void put_windows(struct making *m, enum aggregate to, const struct float_windows *w, enum aggregate from)
 {
-    xor_chunk_put(&m->parts[a], t, f64_bits(v));
+    m->mint = w->t[0] < m->mint ? w->t[0] : m->mint;
+    m->maxt = w->t[w->n - 1] > m->maxt ? w->t[w->n - 1] : m->maxt;
+    xor_chunk_put_all(&m->parts[to], w->t, w->v[from], w->n);
 }
 
-static void widen(struct making *m, int64_t t)
+/* Its windows stand between the first sample and the last raw value. */
+static void put_counter(struct making *m, const struct downsampler *d, double last_raw)
 {
-    m->mint = t < m->mint ? t : m->mint;
-    m->maxt = t > m->maxt ? t : m->maxt;
+    xor_chunk_put(&m->parts[AGGR_COUNTER], d->columns.t[0], f64_bits(d->columns.v[0]));
+    put_windows(m, AGGR_COUNTER, &d->windows, AGGR_COUNTER);
+    xor_chunk_put(&m->parts[AGGR_COUNTER], d->windows.t[d->windows.n - 1], f64_bits(last_raw));
 }
 
 static struct making begin(struct downsampler *d)
@@ -88,17 +90,6 @@ static bool end(struct downsampler *d, const struct making *m, struct chunk_list
 
 /* ---- raw samples ---- */
 
-static void put_all(void *arg, int64_t t, const struct window *w)
-{
-    struct making *m = arg;
-    widen(m, t);
-    put(m, AGGR_COUNT, t, w->count);
-    put(m, AGGR_SUM, t, w->sum);
-    put(m, AGGR_MIN, t, w->min);
-    put(m, AGGR_MAX, t, w->max);
-    put(m, AGGR_COUNTER, t, w->counter);
-}
-
 bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n, struct chunk_list *out, struct err *err)
 {
     struct columns *c = &d->columns;
@@ -106,21 +97,14 @@ bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n
     columns_reset(c);
     for (size_t i = 0; i < n; i++)
         columns_push(c, v[i].t, f64_from_bits(v[i].v));
-    put(&m, AGGR_COUNTER, c->t[0], c->v[0]);
-    int64_t last = each_window(c->t, c->v, n, d->to_ms, put_all, &m);
-    put(&m, AGGR_COUNTER, last, c->v[n - 1]);
+    make_windows(d);
+    for (enum aggregate a = AGGR_COUNT; a < AGGR_COUNTER; a++)
+        put_windows(&m, a, &d->windows, a);
+    put_counter(&m, d, c->v[n - 1]);
     return end(d, &m, out, err);
 }
 
 /* ---- aggregates ---- */
-
-static void put_one(void *arg, int64_t t, const struct window *w)
-{
-    struct making *m = arg;
-    const double values[AGGREGATES] = { w->sum, w->sum, w->min, w->max, w->counter }; /* counts are added up */
-    widen(m, t);
-    put(m, m->which, t, values[m->which]);
-}
 
 static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a, struct err *err)
 {
@@ -139,39 +123,23 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
     return check_room(mint, maxt, c->n, d->to_ms, err);
 }
 
-/* As one counter without resets, and what the last raw value was. */
-static double replay_counter(struct columns *c)
-{
-    struct counter_replay r = { 0 };
-    size_t n = 0;
-    for (size_t i = 0; i < c->n; i++) {
-        double total;
-        if (counter_replay_step(&r, c->t[i], c->v[i], &total)) {
-            c->t[n] = c->t[i];
-            c->v[n++] = total;
-        }
-    }
-    c->n = n;
-    return r.last;
-}
-
 bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n, struct chunk_list *out, struct err *err)
 {
     struct columns *c = &d->columns;
     struct making m = begin(d);
-    for (m.which = AGGR_COUNT; m.which < AGGR_COUNTER; m.which++) {
-        if (!read_part(d, v, n, m.which, err))
+    struct counter_replay replay = { 0 };
+    for (enum aggregate a = AGGR_COUNT; a < AGGREGATES; a++) {
+        if (!read_part(d, v, n, a, err))
             return false;
-        if (c->n)
-            each_window(c->t, c->v, c->n, d->to_ms, put_one, &m);
-    }
-    if (!read_part(d, v, n, AGGR_COUNTER, err))
-        return false;
-    double raw = replay_counter(c);
-    if (c->n) {
-        put(&m, AGGR_COUNTER, c->t[0], c->v[0]);
-        int64_t last = each_window(c->t, c->v, c->n, d->to_ms, put_one, &m);
-        put(&m, AGGR_COUNTER, last, raw);
+        if (a == AGGR_COUNTER)
+            counter_replay_columns(&replay, c, 0);
+        if (c->n == 0)
+            continue;
+        make_windows(d);
+        if (a == AGGR_COUNTER)
+            put_counter(&m, d, replay.last);
+        else
+            put_windows(&m, a, &d->windows, a == AGGR_COUNT ? AGGR_SUM : a); /* counts are added up */
     }
     return end(d, &m, out, err);
 }

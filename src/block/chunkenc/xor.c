@@ -22,101 +22,141 @@ _Static_assert(sizeof(struct xor_state) == 32, "lives in every series record");
 
 /* ---- writing ---- */
 
-static size_t put_dod(uint8_t *p, size_t pos, int64_t dod)
+/* The byte that is being filled stays in a register: no field waits for the store of the one before. */
+struct sink {
+    uint8_t *p;       /* that byte; the eight from there on are written */
+    uint64_t pending; /* its bits, at the top */
+    unsigned used;    /* how many */
+};
+
+/* Behind the last bit of s, which is in `partial` unless that is full. */
+static inline struct sink sink_at(uint8_t *p, const struct xor_state *s, uint8_t partial)
 {
-    if (dod == 0) {
-        bits_put56(p, pos, 0, 1);
-        return pos + 1;
-    }
-    if (bits_fit(dod, 14)) {
-        bits_put56(p, pos, UINT64_C(2) << 14 | ((uint64_t)dod & 0x3fff), 16);
-        return pos + 16;
-    }
-    if (bits_fit(dod, 17)) {
-        bits_put56(p, pos, UINT64_C(6) << 17 | ((uint64_t)dod & 0x1ffff), 20);
-        return pos + 20;
-    }
-    if (bits_fit(dod, 20)) {
-        bits_put56(p, pos, UINT64_C(14) << 20 | ((uint64_t)dod & 0xfffff), 24);
-        return pos + 24;
-    }
-    bits_put56(p, pos, 15, 4);
-    bits_put(p, pos + 4, (uint64_t)dod, 64);
-    return pos + 68;
+    const unsigned used = s->bits & 7;
+    return (struct sink){ p, (uint64_t)(partial & (0xff00u >> used)) << 56, used };
 }
 
-static size_t put_value(struct xor_state *s, uint8_t *p, size_t pos, uint64_t v)
+/* n is 1 to 56, and v has no more bits. */
+static inline void put56(struct sink *k, uint64_t v, unsigned n)
+{
+    const unsigned used = k->used + n;
+    k->pending |= v << (64 - used);
+    put_be64(k->p, k->pending);
+    k->p += used >> 3;
+    k->pending <<= used & ~7u;
+    k->used = used & 7;
+}
+
+/* A prefix of at most 24 bits, and a field of 1 to 64. */
+static inline void put_field(struct sink *k, uint64_t prefix, unsigned prefix_bits, uint64_t v, unsigned n)
+{
+    if (prefix_bits + n <= 56) {
+        put56(k, prefix << n | v, prefix_bits + n);
+    } else {
+        put56(k, prefix << (n - 32) | v >> 32, prefix_bits + n - 32);
+        put56(k, v & UINT32_MAX, 32);
+    }
+}
+
+static inline void put_dod(struct sink *k, int64_t dod)
+{
+    if (dod == 0)
+        put56(k, 0, 1);
+    else if (bits_fit(dod, 14))
+        put_field(k, 2, 2, (uint64_t)dod & 0x3fff, 14);
+    else if (bits_fit(dod, 17))
+        put_field(k, 6, 3, (uint64_t)dod & 0x1ffff, 17);
+    else if (bits_fit(dod, 20))
+        put_field(k, 14, 4, (uint64_t)dod & 0xfffff, 20);
+    else
+        put_field(k, 15, 4, (uint64_t)dod, 64);
+}
+
+static inline void put_value(struct xor_state *s, struct sink *k, uint64_t v)
 {
     uint64_t x = v ^ s->v;
     if (x == 0) {
-        bits_put56(p, pos, 0, 1);
-        return pos + 1;
+        put56(k, 0, 1);
+        return;
     }
     unsigned lead = (unsigned)__builtin_clzll(x), trail = (unsigned)__builtin_ctzll(x);
+    if (lead >= s->lead && trail >= s->trail) { /* never without a window */
+        put_field(k, 2, 2, x >> s->trail, 64u - s->lead - s->trail);
+        return;
+    }
     if (lead > 31)
         lead = 31;
-    if (s->lead != XOR_NO_WINDOW && lead >= s->lead && trail >= s->trail) {
-        unsigned n = 64u - s->lead - s->trail;
-        bits_put56(p, pos, 2, 2);
-        bits_put(p, pos + 2, x >> s->trail, n);
-        return pos + 2 + n;
-    }
     unsigned n = 64 - lead - trail;
     s->lead = (uint8_t)lead;
     s->trail = (uint8_t)trail;
-    bits_put56(p, pos, 3u << 11 | lead << 6 | (n & 63), 13);
-    bits_put(p, pos + 13, x >> trail, n);
-    return pos + 13 + n;
+    put_field(k, 3u << 11 | lead << 6 | (n & 63), 13, x >> trail, n);
 }
 
-void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step)
+/* Leaves s->bits to the caller. The first two samples begin at whole bytes. Inlined, so that state and sink are registers. */
+static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *s, struct sink *k, int64_t t, uint64_t v)
 {
-    ASSERT(s->n < XOR_SAMPLES_MAX);
-    uint8_t *p = step->bytes;
-    size_t pos;
-    if (s->n == 0) {
-        *s = (struct xor_state){ .bits = 16, .lead = XOR_NO_WINDOW };
-        step->at = 2;
-        pos = 8 * put_uvarint(p, zigzag(t));
-        bits_put(p, pos, v, 64);
-        pos += 64;
+    if (UNLIKELY(s->n == 0)) {
+        k->p += put_uvarint(k->p, zigzag(t));
+        put_field(k, 0, 0, v, 64);
     } else {
         ASSERT(t >= s->t);
         uint64_t delta = (uint64_t)t - (uint64_t)s->t;
-        pos = s->bits & 7;
-        step->at = s->bits >> 3;
-        p[0] = partial;
-        if (s->n == 1) {
-            uint8_t varint[UVARINT_MAX];
-            size_t n = put_uvarint(varint, delta);
-            for (size_t i = 0; i < n; i++, pos += 8)
-                bits_put56(p, pos, varint[i], 8);
-        } else {
-            pos = put_dod(p, pos, (int64_t)(delta - s->delta));
-        }
-        pos = put_value(s, p, pos, v);
+        if (UNLIKELY(s->n == 1))
+            k->p += put_uvarint(k->p, delta);
+        else
+            put_dod(k, (int64_t)(delta - s->delta));
+        put_value(s, k, v);
         s->delta = delta;
     }
     s->t = t;
     s->v = v;
     s->n++;
-    s->bits = step->at * 8 + (uint32_t)pos;
-    step->n = (uint32_t)((pos + 7) >> 3);
+}
+
+static const struct xor_state fresh = { .bits = 16, .lead = XOR_NO_WINDOW };
+
+void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step)
+{
+    ASSERT(s->n < XOR_SAMPLES_MAX);
+    if (s->n == 0)
+        *s = fresh;
+    struct sink k = sink_at(step->bytes, s, partial);
+    step->at = s->bits >> 3;
+    put_sample(s, &k, t, v);
+    const uint32_t bits = (uint32_t)(k.p - step->bytes) * 8 + k.used;
+    s->bits = step->at * 8 + bits;
+    step->n = (bits + 7) >> 3;
+}
+
+/* `values` are 8 bytes each, and moved as bits. */
+static void put_samples(struct xor_chunk *c, const int64_t *t, const void *values, size_t n)
+{
+    struct xor_state s = c->state.n ? c->state : fresh;
+    ASSERT(n <= (size_t)XOR_SAMPLES_MAX - s.n);
+    const size_t at = s.bits >> 3, room = at + n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES;
+    if (room > c->capacity) {
+        c->capacity = mem_grow(c->capacity, room);
+        c->bytes = mem_realloc(c->bytes, c->capacity);
+    }
+    struct sink k = sink_at(c->bytes + at, &s, s.bits & 7 ? c->bytes[at] : 0);
+    for (size_t i = 0; i < n; i++) {
+        uint64_t v;
+        memcpy(&v, (const char *)values + i * sizeof v, sizeof v);
+        put_sample(&s, &k, t[i], v);
+    }
+    s.bits = (uint32_t)(k.p - c->bytes) * 8 + k.used;
+    c->state = s;
+    put_be16(c->bytes, s.n);
 }
 
 void xor_chunk_put(struct xor_chunk *c, int64_t t, uint64_t v)
 {
-    struct xor_step step;
-    size_t n = xor_bytes(&c->state);
-    if (c->state.n == 0)
-        n = 0;
-    xor_append(&c->state, n ? c->bytes[n - 1] : 0, t, v, &step);
-    if (step.at + step.n > c->capacity) {
-        c->capacity = mem_grow(c->capacity, step.at + step.n);
-        c->bytes = mem_realloc(c->bytes, c->capacity);
-    }
-    memcpy(c->bytes + step.at, step.bytes, step.n);
-    put_be16(c->bytes, c->state.n);
+    put_samples(c, &t, &v, 1);
+}
+
+void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, size_t n)
+{
+    put_samples(c, t, v, n);
 }
 
 /* ---- reading ---- */

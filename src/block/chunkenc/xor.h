@@ -71,6 +71,7 @@ struct xor_chunk {
     size_t capacity;
 };
 void xor_chunk_put(struct xor_chunk *c, int64_t t, uint64_t v);
+void xor_chunk_put_all(struct xor_chunk *c, const int64_t *t, const double *v, size_t n);
 static inline struct str xor_chunk_view(const struct xor_chunk *c)
 {
     return str_of((const char *)c->bytes, xor_bytes(&c->state));
