@@ -13,6 +13,10 @@
 #define INFO_MS          5000
 #define FIRST_MS         200 /* again, while one that is named has not answered yet */
 
+struct named { /* by options and files */
+    struct arena arena;
+    struct str_list addresses, strict;
+};
 struct endpoints {
     struct endpoints_options o;
     struct thread thread;
@@ -23,6 +27,8 @@ struct endpoints {
     _Atomic bool stop;
     /* The thread's. */
     struct names names;
+    struct named named;
+    bool files_are_broken;
 };
 
 /* ---- what they say ---- */
@@ -87,7 +93,7 @@ static void publish(struct endpoints *e, struct endpoints_view *fresh)
 static bool ask_all(struct endpoints *e)
 {
     struct endpoints_view *fresh = MEM_NEW(struct endpoints_view), *old = endpoints_take(e);
-    const size_t n = e->names.found.n + e->o.strict.n;
+    const size_t n = e->names.found.n + e->named.strict.n;
     struct grpc_ask *asks = mem_alloc_array(n, sizeof *asks);
     bool all = true;
     atomic_store(&fresh->count, 1);
@@ -95,7 +101,7 @@ static bool ask_all(struct endpoints *e)
     fresh->v = arena_alloc_array(&fresh->arena, n, sizeof *fresh->v);
     for (size_t i = 0; i < n; i++) {
         bool strict = i >= e->names.found.n;
-        struct str address = strict ? e->o.strict.v[i - e->names.found.n] : e->names.found.v[i];
+        struct str address = strict ? e->named.strict.v[i - e->names.found.n] : e->names.found.v[i];
         asks[i] = (struct grpc_ask){ .target = address, .tls = e->o.tls, .method = STR(STORE_INFO), .timeout_ms = e->o.info_timeout_ms };
         fresh->v[i] = (struct endpoint){ .address = arena_str(&fresh->arena, address), .strict = strict };
     }
@@ -119,14 +125,46 @@ static bool ask_all(struct endpoints *e)
     return all;
 }
 
-/* ---- life ---- */
+/* ---- who is named ---- */
+
+/* False: the endpoints' configuration is wrong. *whole false: a file of targets is. The arena is made either way. */
+static bool read_named(const struct endpoints_options *o, struct named *out, bool *whole, struct err *err)
+{
+    *out = (struct named){ .addresses = o->addresses, .strict = o->strict };
+    arena_init(&out->arena, ARENA_NO_LIMIT);
+    *whole = listed_targets(o->files.fs, &out->arena, &o->files.patterns, &out->addresses, err);
+    return listed_endpoints(&o->files, &out->arena, &out->addresses, &out->strict, err);
+}
+
+/* True: the addresses have changed. */
+static bool read_again(struct endpoints *e)
+{
+    struct named fresh;
+    struct err err = { 0 };
+    bool whole;
+    const bool ok = read_named(&e->o, &fresh, &whole, &err) && whole;
+    if (!ok && !e->files_are_broken)
+        log_warn("a file of stores cannot be read; those that were listed stay", LOG_ERR(&err));
+    e->files_are_broken = !ok;
+    if (!ok) {
+        arena_deinit(&fresh.arena);
+        return false;
+    }
+    bool changed = fresh.addresses.n != e->named.addresses.n;
+    for (size_t i = 0; !changed && i < fresh.addresses.n; i++)
+        changed = !str_eq(fresh.addresses.v[i], e->named.addresses.v[i]);
+    arena_deinit(&e->named.arena);
+    e->named = fresh;
+    return changed;
+}
 
 static void look(struct endpoints *e)
 {
     struct str_list found;
     struct arena a;
     if (!e->o.find) {
-        names_refresh(&e->names, &e->o.addresses, e->o.dns_ms);
+        const bool changed = read_again(e);
+        names_refresh(&e->names, &e->named.addresses, changed ? 0 : e->o.dns_ms);
         return;
     }
     arena_init(&a, ARENA_NO_LIMIT);
@@ -134,6 +172,8 @@ static void look(struct endpoints *e)
     names_refresh(&e->names, &found, 0);
     arena_deinit(&a);
 }
+
+/* ---- life ---- */
 
 static void run(void *arg)
 {
@@ -165,7 +205,8 @@ struct endpoints *endpoints_start(const struct endpoints_options *o, struct err 
     names_init(&e->names);
     lock_init(&e->lock);
     pthread_cond_init(&e->wake, NULL);
-    if (thread_start(&e->thread, "endpoints", run, e, err))
+    bool whole; /* the thread tells */
+    if (read_named(o, &e->named, &whole, err) && thread_start(&e->thread, "endpoints", run, e, err))
         return e;
     endpoints_stop(e);
     return NULL;
@@ -183,6 +224,7 @@ void endpoints_stop(struct endpoints *e)
     thread_join(&e->thread);
     endpoints_release(e->view);
     names_deinit(&e->names);
+    arena_deinit(&e->named.arena);
     pthread_cond_destroy(&e->wake);
     lock_deinit(&e->lock);
     mem_free(e);

@@ -9,11 +9,13 @@
 #define TOCSIN_GLOBALVIEW_ENDPOINTS_IO_H
 
 #include "base/clock.h"
+#include "globalview/listed.h"
 #include "io/grpc_client.h"
 #include "storeapi/messages.h"
 
 struct endpoints_options {
     struct str_list addresses, strict; /* strict ones may not have a scheme */
+    struct listed_files files;         /* more of both, read before each round; while one is broken, what was listed stays */
     void (*find)(void *find_arg, struct arena *a, struct str_list *out); /* in place of `addresses`, on a thread that may wait; NULL: those */
     void *find_arg;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms;

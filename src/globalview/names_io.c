@@ -14,7 +14,8 @@
 
 struct found {
     struct arena *arena;
-    struct str *v;
+    struct str origin; /* that is being looked up */
+    struct str *v, *origins;
     size_t n, capacity;
 };
 
@@ -26,7 +27,9 @@ static void add(struct found *f, struct str address)
     if (f->n == f->capacity) {
         f->capacity = mem_grow(f->capacity, f->n + 1);
         f->v = mem_realloc_array(f->v, f->capacity, sizeof *f->v);
+        f->origins = mem_realloc_array(f->origins, f->capacity, sizeof *f->origins);
     }
+    f->origins[f->n] = f->origin;
     f->v[f->n++] = arena_str(f->arena, address);
 }
 
@@ -90,32 +93,42 @@ static bool look_up(const struct names *names, struct found *f, struct str addre
     return true;
 }
 
+static void keep_old(const struct names *names, struct found *f)
+{
+    log_warn("a name cannot be looked up", LOG_STR("address", f->origin));
+    if (names->failures)
+        counter_add_shared(names->failures, 1);
+    for (size_t i = 0; i < names->found.n; i++)
+        if (str_eq(names->origins[i], f->origin))
+            add(f, names->found.v[i]);
+}
+
+/* From the heap to the arena. */
+static const struct str *moved(struct arena *a, struct str *v, size_t n)
+{
+    struct str *kept = arena_alloc_array(a, n, sizeof *v);
+    if (n)
+        memcpy(kept, v, n * sizeof *v);
+    mem_free(v);
+    return kept;
+}
+
 void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms)
 {
     struct arena fresh;
-    bool ok = true;
     if (names->looked_up.ms && clock_mono().ms - names->looked_up.ms < every_ms)
         return;
     arena_init(&fresh, ARENA_NO_LIMIT);
     struct found f = { .arena = &fresh };
-    for (size_t i = 0; i < addresses->n; i++)
-        if (!look_up(names, &f, addresses->v[i])) {
-            log_warn("a name cannot be looked up", LOG_STR("address", addresses->v[i]));
-            if (names->failures)
-                counter_add_shared(names->failures, 1);
-            ok = false;
-        }
-    if (ok || names->found.n == 0) {
-        struct str *v = arena_alloc_array(&fresh, f.n, sizeof *v);
-        if (f.n)
-            memcpy(v, f.v, f.n * sizeof *v);
-        arena_deinit(&names->arena);
-        names->arena = fresh;
-        names->found = (struct str_list){ v, f.n };
-    } else {
-        arena_deinit(&fresh);
+    for (size_t i = 0; i < addresses->n; i++) {
+        f.origin = arena_str(&fresh, addresses->v[i]);
+        if (!look_up(names, &f, f.origin))
+            keep_old(names, &f);
     }
-    mem_free(f.v);
+    names->found = (struct str_list){ moved(&fresh, f.v, f.n), f.n };
+    names->origins = moved(&fresh, f.origins, f.n);
+    arena_deinit(&names->arena);
+    names->arena = fresh;
     names->looked_up = clock_mono();
 }
 

@@ -323,6 +323,13 @@ static struct store_request request_of(const struct view_querier *q, const struc
     struct store_request r = { .mint = q->base.mint, .maxt = q->base.maxt, .abort = !o->partial };
     if (ms)
         r.matchers = *ms;
+    if (o->tenant.name.n) { /* every question for series, names or values passes here */
+        struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + 1, sizeof *v);
+        for (size_t i = 0; i < r.matchers.n; i++)
+            v[i] = r.matchers.v[i];
+        v[r.matchers.n] = (struct matcher){ .op = MATCH_EQ, .name = o->tenant.name, .value = o->tenant.value };
+        r.matchers = (struct matchers){ v, r.matchers.n + 1 };
+    }
     if (o->dedup)
         r.without = (struct strs){ (struct str *)(uintptr_t)o->replica_labels.v, o->replica_labels.n };
     return r;

@@ -1,9 +1,9 @@
 #include "thanos/queriers.h"
 
-#include "base/glob.h"
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "globalview/listed.h"
 #include "globalview/names_io.h"
 #include "http/client_config.h"
 #include "http/url.h"
@@ -15,7 +15,6 @@
 #include "thanos/query_message.h"
 
 #define ANSWER_BYTES_MAX ((size_t)256 << 20)
-#define FILE_BYTES_MAX   ((size_t)16 << 20)
 #define SERIES_A_MESSAGE 64
 
 struct peer_client { /* http_config */
@@ -142,45 +141,14 @@ struct place {
     struct str address;
 };
 
-static void add_targets(struct arena *a, struct str path, struct str_list *out)
-{
-    struct buf text = { 0 };
-    struct yaml_doc doc = { 0 };
-    struct err err;
-    bool ok = fs_read_file(fs_posix(), path, FILE_BYTES_MAX, &text, &err) && yaml_parse(&doc, buf_view(&text), &err);
-    for (size_t i = 0; ok && doc.root && doc.root->kind == YAML_SEQUENCE && i < doc.root->n; i++) {
-        const struct yaml_node *group = doc.root->items[i], *targets = group->kind == YAML_MAPPING ? yaml_get(group, STR("targets")) : NULL;
-        if (!targets || targets->kind != YAML_SEQUENCE)
-            continue;
-        struct str *v = arena_alloc_array(a, out->n + targets->n, sizeof *v);
-        for (size_t k = 0; k < out->n; k++)
-            v[k] = out->v[k];
-        for (size_t k = 0; k < targets->n; k++)
-            v[out->n + k] = arena_str(a, targets->items[k]->text);
-        *out = (struct str_list){ v, out->n + targets->n };
-    }
-    if (!ok)
-        log_warn("a file of queriers cannot be read", LOG_STR("file", path), LOG_ERR(&err));
-    if (doc.arena.head)
-        yaml_doc_deinit(&doc);
-    buf_deinit(&text);
-}
-
 /* What is configured and what the files say. */
 static struct str_list addresses_of(const struct peer *p, struct arena *a)
 {
     struct str_list out = p->given->addresses;
-    struct buf paths = { 0 };
     struct err err;
     for (size_t i = 0; i < p->given->files_count; i++)
-        for (size_t k = 0; k < p->given->files[i].files.n; k++)
-            if (!glob_list(fs_posix(), p->given->files[i].files.v[k], &paths, &err))
-                log_warn("files of queriers cannot be listed", LOG_STR("pattern", p->given->files[i].files.v[k]), LOG_ERR(&err));
-    struct str rest = buf_view(&paths), path;
-    while (str_split(&rest, '\0', &path))
-        if (path.n)
-            add_targets(a, path, &out);
-    buf_deinit(&paths);
+        if (!listed_targets(fs_posix(), a, &p->given->files[i].files, &out, &err))
+            log_warn("a file of queriers cannot be read", LOG_ERR(&err));
     return out;
 }
 

@@ -54,10 +54,10 @@ static const struct flag flags[] = {
     F(STRS, metadata, "metadata", NULL, OLD, .inactive = true),
     F(STRS, exemplars, "exemplar", NULL, OLD, .inactive = true),
     F(PROM_DURATION, info_timeout_ms, "endpoint.info-timeout", "5s", "Timeout for asking endpoints who they are."),
-    F(STR, sd_config, "endpoint.sd-config", "", OLD, .inactive = true),
-    F(STR, sd_config_file, "endpoint.sd-config-file", "", OLD, .inactive = true),
+    F(STR, sd_config, "endpoint.sd-config", "", "Endpoints in YAML, in place of a file.", .placeholder = "<content>"),
+    F(STR, sd_config_file, "endpoint.sd-config-file", "", "A YAML file of endpoints. Changes are noticed within seconds.", .placeholder = "<file-path>"),
     F(PROM_DURATION, sd_config_ms, "endpoint.sd-config-reload-interval", "5m", OLD, .inactive = true),
-    F(STRS, sd_files, "store.sd-files", NULL, OLD, .inactive = true),
+    F(STRS, sd_files, "store.sd-files", NULL, "Files of addresses, as file_sd_configs has them; may be a pattern, and repeated.", .placeholder = "<path>"),
     F(PROM_DURATION, sd_ms, "store.sd-interval", "5m", OLD, .inactive = true),
     F(PROM_DURATION, dns_ms, "store.sd-dns-interval", "30s", "Interval between DNS resolutions."),
     F(STR, sd_resolver, "store.sd-dns-resolver", "miekgdns", OLD, .hidden = true, .inactive = true),
@@ -92,11 +92,11 @@ static const struct flag flags[] = {
     F(STRS, duration_quantiles, "query.telemetry.request-duration-seconds-quantiles", NULL, OLD, .inactive = true),
     F(STRS, sample_quantiles, "query.telemetry.request-samples-quantiles", NULL, OLD, .inactive = true),
     F(STRS, series_quantiles, "query.telemetry.request-series-seconds-quantiles", NULL, OLD, .inactive = true),
-    F(STR, tenant, "query.default-tenant-id", "default-tenant", OLD, .inactive = true),
-    F(STR, tenant_header, "query.tenant-header", "THANOS-TENANT", OLD, .inactive = true),
-    F(STR, tenant_label, "query.tenant-label-name", "tenant_id", OLD, .inactive = true),
-    F(STR, tenant_certificate, "query.tenant-certificate-field", "", OLD, .inactive = true),
-    F(BOOL, enforce_tenancy, "query.enforce-tenancy", "false", OLD, .inactive = true),
+    F(STR, tenant, "query.default-tenant-id", "default-tenant", "The tenant of a request that names none."),
+    F(STR, tenant_header, "query.tenant-header", "THANOS-TENANT", "The HTTP header that names the tenant."),
+    F(STR, tenant_label, "query.tenant-label-name", "tenant_id", "The label that says whose a series is."),
+    F(STR, tenant_certificate, "query.tenant-certificate-field", "", "Not supported: refused together with --query.enforce-tenancy.", .inactive = true),
+    F(BOOL, enforce_tenancy, "query.enforce-tenancy", "false", "HTTP requests see only the series of their tenant."),
     F(STRS, features, "enable-feature", NULL, OLD, .inactive = true),
     F(STR, alert_url, "alert.query-url", "", OLD, .inactive = true),
     F(BOOL, client_tls, "grpc-client-tls-secure", "false", "Use TLS when talking to the gRPC server."),
@@ -130,12 +130,21 @@ struct query_role {
 
 /* ---- requests ---- */
 
+/* Only the configured header counts: a proxy that sets it knows nothing of others. */
+static struct label tenant_of(const struct query_options_given *o, const struct http_request *req)
+{
+    const struct str named = http_request_header(req, o->tenant_header);
+    return (struct label){ o->tenant_label, named.n ? arena_str(req->arena, named) : o->tenant };
+}
+
 static bool choose_view(void *arg, struct api_call *c, struct err *err)
 {
     struct query_role *r = arg;
     struct api_v1_job *j = c->job;
     struct view_options o;
     bool ok = query_params_read(&c->params, &r->defaults, j->run.is_range ? j->run.step_ms : 0, c->req->arena, &o, err);
+    if (r->o->enforce_tenancy)
+        o.tenant = tenant_of(r->o, c->req);
     j->view_sets = o.store_match;
     j->view_sets_count = o.store_match_count;
     if (ok) {
@@ -430,6 +439,15 @@ static struct str_list joined(struct arena *a, const struct str_list *x, const s
     return (struct str_list){ v, n };
 }
 
+static bool check_tenancy(const struct query_options_given *o, struct err *err)
+{
+    if (!o->enforce_tenancy)
+        return true;
+    if (o->tenant_certificate.n)
+        return err_set(err, ERR_INVALID, "--query.tenant-certificate-field is not supported: tenants are named by --query.tenant-header");
+    return o->tenant_label.n || err_set(err, ERR_INVALID, "--query.enforce-tenancy needs a --query.tenant-label-name");
+}
+
 static bool start_asking(struct query_role *r, struct err *err)
 {
     const struct query_options_given *o = r->o;
@@ -440,6 +458,7 @@ static bool start_asking(struct query_role *r, struct err *err)
     r->client = grpc_client_new();
     const struct endpoints_options e = {
         .addresses = joined(&r->arena, &o->endpoints, &o->stores, "dns+", &o->groups), .strict = joined(&r->arena, &o->strict, &o->strict_stores, "", &o->strict_groups),
+        .files = { .fs = fs_posix(), .config = o->sd_config, .config_file = o->sd_config_file, .patterns = o->sd_files },
         .info_timeout_ms = o->info_timeout_ms, .unhealthy_ms = o->unhealthy_ms, .dns_ms = o->dns_ms, .client = r->client, .tls = r->tls,
     };
     r->endpoints = endpoints_start(&e, err);
@@ -478,7 +497,7 @@ static int run(const struct command_line *cl)
     r->o = cl->values;
     arena_init(&r->arena, ARENA_NO_LIMIT);
     role_process_init(&r->process, &r->o->common);
-    bool ok = start_queries(r, &err) && start_asking(r, &err);
+    bool ok = start_queries(r, &err) && check_tenancy(r->o, &err) && start_asking(r, &err);
     web_open(&r->web);
     ok = ok && role_process_open(&r->process, &r->o->common, handle, r, &err);
     if (ok)

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """`tocsin store` and `tocsin query`: a pair's blocks in a bucket, asked as one, by a querier and by one above it; and what is said when the store is gone."""
 import json
+import os
 import urllib.parse
 
 from compact_test import HOUR, START, make_bucket
-from harness import TOCSIN, Process, call, free_port, get_json, main, samples, scratch, wait_for
+from harness import TOCSIN, Process, call, free_port, get_json, main, run, samples, scratch, wait_for
 
 
 def role(name, *more):
@@ -43,6 +44,70 @@ def a_pair_is_one_and_a_store_that_is_gone_is_named():
     assert status == 422 and b"receive from" in body, (status, body)
     for process in (above, querier):
         assert process.stop() == 0, process.output()
+
+
+def gateway(*more):
+    config = json.dumps({"type": "FILESYSTEM", "config": {"directory": make_bucket(4, servers=("a", "b"))}})
+    return role("store", f"--objstore.config={config}", f"--data-dir={scratch()}", *more)
+
+
+def querier_of(store, *more):
+    return role("query", f"--endpoint-strict=127.0.0.1:{store.grpc}", *more)
+
+
+def is_refused(why, *flags):
+    code, out, err = run([TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags])
+    assert code == 1 and why in out + err, (code, out + err)
+
+
+def a_tenant_sees_its_own_series_only():
+    store = gateway()
+    for label, own, other in (("server", "a", "b"), ("n", "1", "2")):  # an external label, and one of the series
+        querier = querier_of(store, "--query.enforce-tenancy", f"--query.tenant-label-name={label}", "--query.tenant-header=Team")
+
+        def seen(path, tenant=own):
+            status, _, body = call(querier.port, "GET", "/api/v1/" + path, headers={"Team": tenant, "THANOS-TENANT": other})
+            assert status == 200, body
+            return json.loads(body)["data"]
+
+        assert {r["metric"][label] for r in seen(f"query?query=m&time={START}")["result"]} == {own}
+        assert {s[label] for s in seen("series?match[]=m")} == {own}
+        assert seen(f"label/{label}/values") == [own]
+        assert not seen(f'query?query=m{{{label}="{other}"}}&time={START}&replicaLabels[]={label}')["result"]
+        assert not seen("labels", tenant="")
+    is_refused("not supported", "--query.enforce-tenancy", "--query.tenant-certificate-field=commonName")
+
+
+def a_request_beyond_the_limits_fails():
+    querier = querier_of(gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96"))
+    for selector, complaint in (('m{server="a"}', ""), ("m", "3 series"), ('m{n="0"}[3h]', ""), ('m{server="a"}[3h]', "96 samples")):
+        warnings = "".join(ask(querier, selector, START + 3 * HOUR).get("warnings", []))
+        assert complaint in warnings and bool(warnings) == bool(complaint), (selector, warnings)
+
+
+def stores_are_named_in_files():
+    folder = scratch()
+
+    def write(name, text):
+        with open(folder + "/new", "w", encoding="utf-8") as f:
+            f.write(text)
+        os.rename(folder + "/new", f"{folder}/{name}")
+
+    def ports():
+        return sorted(int(e["name"].split(":")[1]) for kind in get_json(querier.port, "/api/v1/stores")["data"].values() for e in kind)
+
+    write("a.json", '[{"targets": ["127.0.0.1:1", "dns+no-port"]}]')  # a name that fails holds up no other
+    write("endpoints.yml", "endpoints: [{address: '127.0.0.1:2', strict: true}]")
+    querier = role("query", f"--store.sd-files={folder}/*.json", f"--endpoint.sd-config-file={folder}/endpoints.yml", "--endpoint=127.0.0.1:3")
+    assert ports() == [1, 2, 3]
+    write("b.json", '[{"targets": ["127.0.0.1:4"]}]')
+    write("endpoints.yml", "endpoints: [{address: '127.0.0.1:5', group: true}]")
+    wait_for("the change", lambda: ports() == [1, 3, 4, 5])
+    write("b.json", "[{")
+    wait_for("the complaint", lambda: "b.json" in querier.output())
+    assert ports() == [1, 3, 4, 5]
+    assert querier.stop() == 0, querier.output()
+    is_refused("tls_config", "--endpoint.sd-config=endpoints: [{address: 'a:1', client_config: {tls_config: {enabled: true}}}]")
 
 
 class Replica:
@@ -97,4 +162,5 @@ def a_replica_that_was_away_shows_no_gap():
 
 
 if __name__ == "__main__":
-    main([a_replica_that_was_away_shows_no_gap, a_pair_is_one_and_a_store_that_is_gone_is_named])
+    main([a_replica_that_was_away_shows_no_gap, a_pair_is_one_and_a_store_that_is_gone_is_named, a_tenant_sees_its_own_series_only,
+          a_request_beyond_the_limits_fails, stores_are_named_in_files])
