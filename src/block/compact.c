@@ -12,6 +12,8 @@
 #include "base/mem.h"
 #include "block/rechunk.h"
 
+#define INDEX_TRAIL_BYTES (256u << 10)
+
 struct source {
     struct block *block;
     struct shared_tombstones *tombstones;
@@ -19,6 +21,7 @@ struct source {
     struct postings *all;
     struct index_series series;
     struct segments_scan scan;
+    size_t index_passed; /* bytes whose pages were given back */
     uint32_t *labels;  /* of the current series, as numbers */
     size_t labels_capacity;
     bool more;
@@ -139,11 +142,23 @@ static bool map_labels(const struct merge *m, struct source *s, struct err *err)
     return true;
 }
 
+/* Series are read once, in the order of the file. */
+static void leave_index_behind(struct source *s)
+{
+    const struct file_map *m = &s->block->index_file;
+    const uint64_t at = index_series_offset(&s->block->index, s->all->at);
+    if (!m->fs->forget || at > m->map.n || at < s->index_passed + INDEX_TRAIL_BYTES)
+        return;
+    m->fs->forget(m->fs, &m->map, s->index_passed, (size_t)at - s->index_passed);
+    s->index_passed = (size_t)at;
+}
+
 static bool advance(const struct merge *m, struct source *s, struct err *err)
 {
     s->more = postings_next(s->all);
     if (!s->more)
         return true;
+    leave_index_behind(s);
     return (index_series_read(&s->block->index, s->all->at, &s->series, err) ||
             err_wrap(err, "block %s", s->block->meta.ulid.text)) &&
            map_labels(m, s, err);

@@ -125,18 +125,17 @@ bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir, const 
 
 /* ---- download ---- */
 
-static bool fetch_pieces(struct bucket *b, struct str name, struct file_out *out, struct err *err)
+static bool fetch_pieces(struct bucket *b, struct str name, struct fs *fs, struct fs_file *file, struct err *err)
 {
     struct bucket_object o = { 0 };
     struct buf piece = { 0 };
     bool ok = bucket_stat(b, name, &o, err);
-    for (uint64_t at = 0; ok && at < o.size_bytes && out->err.code == ERR_NONE; at += piece.n) {
+    for (uint64_t at = 0; ok && at < o.size_bytes; at += piece.n) {
         buf_reset(&piece);
         ok = bucket_get(b, name, at, PIECE_BYTES, &piece, err);
         if (ok && piece.n == 0)
             ok = err_set(err, ERR_IO, "ends after %llu of %llu bytes", (unsigned long long)at, (unsigned long long)o.size_bytes);
-        file_out_append(out, piece.p, piece.n);
-        file_out_flush(out);
+        ok = ok && fs->write(fs, file, at, piece.p, piece.n, err);
     }
     buf_deinit(&piece);
     return ok;
@@ -144,11 +143,11 @@ static bool fetch_pieces(struct bucket *b, struct str name, struct file_out *out
 
 bool bucket_object_download(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
 {
-    struct file_out out;
-    if (!file_out_open(&out, fs, path, err))
+    struct fs_file *file;
+    if (!fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err))
         return false;
-    bool ok = fetch_pieces(b, name, &out, err) && file_out_finish(&out, err);
-    file_out_abandon(&out);
+    bool ok = fetch_pieces(b, name, fs, file, err);
+    fs->close(fs, file);
     return ok || err_wrap(err, "download %.*s", STR_ARG(name));
 }
 
@@ -176,6 +175,16 @@ static bool fetch_object(void *arg, const struct bucket_object *o, struct err *e
            bucket_object_download(d->bucket, o->name, d->fs, path_set(&d->path, "%.*s/%.*s", STR_ARG(d->dir), STR_ARG(name)), err);
 }
 
+static bool write_file(struct fs *fs, struct str path, struct str bytes, struct err *err)
+{
+    struct fs_file *file;
+    if (!fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err))
+        return false;
+    bool ok = fs->write(fs, file, 0, bytes.p, bytes.n, err);
+    fs->close(fs, file);
+    return ok;
+}
+
 bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs, struct str dir, struct err *err)
 {
     struct download d = { .bucket = b, .fs = fs, .dir = dir };
@@ -185,7 +194,7 @@ bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs
     bool ok = bucket_get(b, object_name(&object, u, STR(NAME_META)), 0, META_BYTES_MAX, &meta, err) &&
               fs_mkdir_all(fs, path_set(&d.path, "%.*s/" NAME_CHUNKS, STR_ARG(dir)), err) &&
               bucket_list(b, ulid_str(u), true, fetch_object, &d, err) &&
-              fs_replace_file(fs, path_set(&d.path, "%.*s/" NAME_META, STR_ARG(dir)), buf_view(&meta), err);
+              write_file(fs, path_set(&d.path, "%.*s/" NAME_META, STR_ARG(dir)), buf_view(&meta), err);
     path_deinit(&object);
     path_deinit(&d.path);
     buf_deinit(&meta);

@@ -6,12 +6,18 @@
 
 #define ROUNDS_MAX 10000 /* more than that is told as that */
 
-struct backlog {
-    struct bucket_block **v; /* the group as it would be */
-    size_t n;
-    struct bucket_block *made; /* results that nobody has made yet */
-    size_t made_count;
-};
+void backlog_init(struct backlog *b, const struct block_group *g)
+{
+    *b = (struct backlog){ .v = mem_alloc_array(g->n + 1, sizeof *b->v), .n = g->n, .made = mem_alloc_array(2 * g->n + 1, sizeof *b->made) };
+    if (g->n)
+        memcpy(b->v, g->v, g->n * sizeof *b->v);
+}
+
+void backlog_deinit(struct backlog *b)
+{
+    mem_free(b->v);
+    mem_free(b->made);
+}
 
 static size_t drop_planned(struct backlog *b, const struct plan *p)
 {
@@ -28,11 +34,10 @@ static size_t drop_planned(struct backlog *b, const struct plan *p)
     return first;
 }
 
-/* The blocks of the plan become one, which lies where the first of them lay. */
-static void play(struct backlog *b, const struct plan *p)
+void backlog_play(struct backlog *b, const struct plan *p)
 {
     struct bucket_block *result = &b->made[b->made_count++];
-    *result = (struct bucket_block){ .meta = p->v[0]->meta };
+    *result = (struct bucket_block){ .state = BLOCK_UNREAD, .meta = p->v[0]->meta };
     result->meta.stats.tombstones = 0;
     for (size_t i = 1; i < p->n; i++)
         result->meta.maxt = p->v[i]->meta.maxt > result->meta.maxt ? p->v[i]->meta.maxt : result->meta.maxt;
@@ -46,23 +51,21 @@ static void play(struct backlog *b, const struct plan *p)
 static void count_compactions(const struct compactor *c, const struct block_group *g, double *runs, double *blocks)
 {
     const struct plan_options o = { .level_max = c->o.level_max };
-    struct backlog b = { .v = mem_alloc_array(g->n + 1, sizeof *b.v), .n = g->n, .made = mem_alloc_array(2 * g->n + 1, sizeof *b.made) };
-    if (g->n)
-        memcpy(b.v, g->v, g->n * sizeof *b.v);
+    struct backlog b;
+    backlog_init(&b, g);
     for (size_t i = 0; i < ROUNDS_MAX && b.made_count < 2 * g->n; i++) {
         struct plan p = plan_next(b.v, b.n, &o);
         bool ends = p.kind == PLAN_NOTHING || (p.kind == PLAN_OVERLAP && !c->o.vertical);
         if (!ends) {
             ++*runs;
             *blocks += (double)p.n;
-            play(&b, &p);
+            backlog_play(&b, &p);
         }
         mem_free(p.v);
         if (ends)
             break;
     }
-    mem_free(b.v);
-    mem_free(b.made);
+    backlog_deinit(&b);
 }
 
 void backlog_measure(struct compactor *c)

@@ -1,7 +1,8 @@
 /* A round: look, compact until nothing is left, downsample, let go of what is old, clean.
  *
  * R1  Each step changes the bucket, so each pass over the groups begins with a new look at it; nothing is carried over but what is set aside.
- * R2  Within a pass a group is touched once: no group waits for another one's backlog. */
+ * R2  Within a pass a group has one turn: one step, or as many small ones as begin within some seconds. No group waits for another one's backlog,
+ *     and the bucket is not listed for each small step. */
 #include "compactor/compactor_int.h"
 
 #include "base/mem.h"

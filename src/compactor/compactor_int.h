@@ -62,7 +62,7 @@ struct job {
     bool damaged;  /* err speaks of the blocks, not of the bucket or the disk */
     struct err err;
 };
-void step_compact(struct job *j);    /* one compaction of the group, or one mark */
+void step_compact(struct job *j);    /* compactions of the group, or one mark */
 void step_downsample(struct job *j);
 /* Puts a block in the place of j->block: what `change` leaves of it when it was done to the downloaded block. `rewrites` goes into its
  * meta.json. */
@@ -88,6 +88,18 @@ MUST_CHECK bool clean_retention(struct compactor *c, struct err *err);
 MUST_CHECK bool clean_bucket(struct compactor *c, struct err *err);
 
 /* ---- backlog.c ---- */
+
+struct plan;
+struct backlog {
+    struct bucket_block **v; /* the group as it would be */
+    size_t n;
+    struct bucket_block *made; /* stand-ins for results: BLOCK_UNREAD */
+    size_t made_count;
+};
+void backlog_init(struct backlog *b, const struct block_group *g);
+void backlog_deinit(struct backlog *b);
+/* The blocks of the plan become one, which lies where the first of them lay. At most twice as often as the group has blocks. */
+void backlog_play(struct backlog *b, const struct plan *p);
 
 void backlog_measure(struct compactor *c); /* of the view, into the gauges thanos_compact_todo_* */
 

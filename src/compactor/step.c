@@ -12,6 +12,8 @@
 #include "compactor/plan.h"
 #include "downsample/downsample.h"
 
+#define TURN_MS 10000 /* for so long a group goes on without a new look at the bucket */
+
 struct work {
     struct job *job;
     struct compactor *c;
@@ -194,16 +196,36 @@ static bool run_plan(struct work *w, const struct plan *p, struct err *err)
     return ok;
 }
 
+/* Whether it can follow a compaction at once: it needs none of the blocks that were made since the last look. */
+static bool can_follow(const struct plan *p)
+{
+    for (size_t i = 0; i < p->n; i++)
+        if (p->v[i]->state != BLOCK_WHOLE)
+            return false;
+    return p->kind == PLAN_COMPACT;
+}
+
 void step_compact(struct job *j)
 {
     const struct compactor *c = j->c;
     const struct block_group *g = j->group;
     const struct plan_options o = { .level_max = c->o.level_max, .index_bytes_max = c->o.index_bytes_max };
-    struct work w = { .job = j, .c = j->c, .group = g };
+    const wall_ms until = c->o.now() + TURN_MS;
     struct plan p = plan_next(g->v, g->n, &o);
-    j->damaged = is_forbidden(c, g, &p, &j->err);
-    j->ok = !j->damaged && run_plan(&w, &p, &j->err);
-    j->more = j->ok && p.kind != PLAN_NOTHING;
+    struct backlog group;
+    backlog_init(&group, g);
+    do {
+        struct work w = { .job = j, .c = j->c, .group = g };
+        j->damaged = is_forbidden(c, g, &p, &j->err);
+        j->ok = !j->damaged && run_plan(&w, &p, &j->err);
+        j->more |= j->ok && p.kind != PLAN_NOTHING;
+        if (!j->ok || p.kind != PLAN_COMPACT)
+            break;
+        backlog_play(&group, &p);
+        mem_free(p.v);
+        p = plan_next(group.v, group.n, &o);
+    } while (can_follow(&p) && c->o.now() < until);
+    backlog_deinit(&group);
     mem_free(p.v);
 }
 

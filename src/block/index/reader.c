@@ -244,9 +244,14 @@ static void take_chunks(struct cursor *c, struct index_series *s)
     s->chunks_count = c->bad ? 0 : (size_t)n;
 }
 
+uint64_t index_series_offset(const struct index_reader *r, uint32_t ref)
+{
+    return r->version == 1 ? ref : (uint64_t)ref * INDEX_SERIES_ALIGN;
+}
+
 bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_series *out, struct err *err)
 {
-    uint64_t at = r->version == 1 ? ref : (uint64_t)ref * INDEX_SERIES_ALIGN;
+    uint64_t at = index_series_offset(r, ref);
     out->labels_count = out->chunks_count = 0;
     if (at >= r->series_end)
         return damaged(err, "series reference past the series");

@@ -64,6 +64,7 @@ struct index_series { /* reused from read to read */
     size_t chunks_count, chunks_capacity;
 };
 void index_series_deinit(struct index_series *s);
+uint64_t index_series_offset(const struct index_reader *r, uint32_t ref); /* in the file; unchecked */
 MUST_CHECK bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_series *out, struct err *err);
 /* Labels as texts of the mapping, in the arena. ERR_LIMIT if it is full. */
 MUST_CHECK bool index_series_labels(const struct index_reader *r, struct index_series *s, struct arena *a, struct labels *out,
