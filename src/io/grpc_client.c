@@ -115,6 +115,14 @@ static void fail(struct grpc_asking *a, const struct err *why)
     end(a);
 }
 
+static bool is_whole(struct str messages)
+{
+    struct str one;
+    while (grpc_next(&messages, &one))
+        continue;
+    return messages.n == 0;
+}
+
 static void answered(struct grpc_asking *a)
 {
     struct grpc_ask *q = a->q;
@@ -126,6 +134,8 @@ static void answered(struct grpc_asking *a)
         err_set(&q->err, ERR_UNAVAILABLE, "an answer of HTTP status %d without a gRPC status", (int)a->http_status);
     else if (!q->ok)
         err_set(&q->err, code_of(q->status), "rpc error: code %d: %.*s", q->status, STR_ARG(buf_view(&plain)));
+    else if (!is_whole(buf_view(&q->messages)))
+        q->ok = err_set(&q->err, ERR_IO, "the answer has a message that is cut or compressed");
     buf_deinit(&plain);
     end(a);
 }

@@ -1,0 +1,137 @@
+/* Frames of HTTP/2 and gRPC, sent over loopback to the server, or to the client as its answer. The first byte chooses: bit 0 the client; bit 1
+ * that the rest is the body of a call that is right otherwise, instead of frames. An answer that is called good consists of whole messages. */
+#include "io/grpc_client.h"
+#include "io/grpc_server.h"
+
+#include "base/lock.h"
+#include "io/thread.h"
+
+#include <signal.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n);
+
+#define INPUT_BYTES_MAX 16384 /* one frame; nobody has to read before it is written */
+enum { DATA = 0, HEADERS = 1, SETTINGS = 4, END_STREAM = 1, END_HEADERS = 4 };
+
+static struct grpc_server *server;
+static struct buf peer_address;
+static struct lock lock; /* guards wire */
+static struct buf wire;
+
+static void frame(unsigned type, int flags, struct str payload)
+{
+    buf_be32(&wire, (uint32_t)payload.n << 8 | type);
+    buf_byte(&wire, (char)flags);
+    buf_be32(&wire, type != SETTINGS); /* the stream */
+    buf_str(&wire, payload);
+}
+
+static void make_wire(bool is_answer, bool is_body, struct str input)
+{
+    buf_reset(&wire);
+    if (!is_answer)
+        buf_c(&wire, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    frame(SETTINGS, 0, STR_EMPTY);
+    if (!is_body) {
+        buf_str(&wire, input);
+    } else if (is_answer) {
+        frame(HEADERS, END_HEADERS, STR("\210")); /* HPACK: status 200 */
+        frame(DATA, 0, input);
+        frame(HEADERS, END_HEADERS | END_STREAM, STR("\0\13grpc-status\0010"));
+    } else {
+        frame(HEADERS, END_HEADERS, STR("\203\206\204\1\1h\17\20\20application/grpc")); /* POST http://h/, and the content type */
+        frame(DATA, END_STREAM, input);
+    }
+}
+
+/* Says all, and listens until the other side closes. */
+static void talk(int fd)
+{
+    char heard[4096];
+    lock_take(&lock);
+    (void)!write(fd, wire.p, wire.n);
+    lock_give(&lock);
+    shutdown(fd, SHUT_WR);
+    while (read(fd, heard, sizeof heard) > 0)
+        continue;
+    close(fd);
+}
+
+static void answer_all(void *listener)
+{
+    for (;;) {
+        int fd = accept(*(const int *)listener, NULL, NULL);
+        if (fd >= 0)
+            talk(fd);
+    }
+}
+
+static void echo(void *arg, struct grpc_call *c)
+{
+    (void)arg;
+    grpc_call_finish(c, grpc_call_send(c, c->message) ? GRPC_OK : GRPC_CANCELLED, c->method);
+}
+
+static void begin(void)
+{
+    static struct thread peer;
+    static int listener;
+    struct sockaddr_storage storage;
+    struct sockaddr *place = (struct sockaddr *)&storage;
+    struct addr address;
+    struct err err;
+    signal(SIGPIPE, SIG_IGN);
+    lock_init(&lock);
+    server = grpc_server_start(&(struct grpc_server_options){ .address = STR("127.0.0.1:0"), .handle = echo }, &err);
+    ASSERT(server);
+    address = *grpc_server_address(server);
+    address.port = 0;
+    socklen_t size = addr_to_sockaddr(&address, &storage);
+    listener = socket(AF_INET, SOCK_STREAM, 0);
+    const bool listens = bind(listener, place, size) == 0 && listen(listener, 16) == 0 && getsockname(listener, place, &size) == 0 &&
+                         addr_from_sockaddr(&address, place) && thread_start(&peer, "peer", answer_all, &listener, &err);
+    ASSERT(listens);
+    addr_write(&peer_address, &address);
+}
+
+static void try_server(void)
+{
+    struct sockaddr_storage storage;
+    const socklen_t size = addr_to_sockaddr(grpc_server_address(server), &storage);
+    const int fd = socket(AF_INET, SOCK_STREAM, 0);
+    if (connect(fd, (struct sockaddr *)&storage, size) == 0)
+        talk(fd);
+    else
+        close(fd); /* no port is free for the moment */
+}
+
+static void try_client(void)
+{
+    struct grpc_client *client = grpc_client_new();
+    struct grpc_ask ask = { .target = buf_view(&peer_address), .method = STR("/m"), .message = STR("q") };
+    grpc_ask_all(client, &ask, 1, NULL);
+    struct str rest = buf_view(&ask.messages), message;
+    while (grpc_next(&rest, &message))
+        continue;
+    ASSERT(!ask.ok || rest.n == 0);
+    buf_deinit(&ask.messages);
+    grpc_client_free(client);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
+{
+    if (n == 0 || n > INPUT_BYTES_MAX)
+        return 0;
+    if (!server)
+        begin();
+    lock_take(&lock);
+    make_wire(data[0] & 1, data[0] & 2, str_of((const char *)data + 1, n - 1));
+    lock_give(&lock);
+    if (data[0] & 1)
+        try_client();
+    else
+        try_server();
+    return 0;
+}
