@@ -31,7 +31,7 @@ def make_blocks(tocsinctl, days, series):
             f.write("# EOF\n")
         subprocess.run([tocsinctl, "tsdb", "create-blocks-from", "openmetrics", page, folder + "/blocks"], check=True, stdout=subprocess.DEVNULL)
     os.unlink(page)
-    return [os.path.join(folder, "blocks", b) for b in os.listdir(folder + "/blocks") if os.path.exists(f"{folder}/blocks/{b}/meta.json")]
+    return [os.path.join(folder, "blocks", b) for b in sorted(os.listdir(folder + "/blocks")) if os.path.exists(f"{folder}/blocks/{b}/meta.json")]
 
 
 def add(bucket, block, server, ulid):
@@ -115,9 +115,11 @@ def run(opt):
     started = [starting(binary, blocks, servers) for binary in both]
     asked = [asking(binary, blocks, days) for binary in both]
     compacted = [compacting(binary, blocks) for binary in both]
+    smaller = [compacting(binary, blocks[:len(blocks) // 5]) for binary in both]
     show(f"Thanos's roles: {days} days of {series:,} series every {STEP} s, in {len(blocks)} blocks",
          [(f"store gateway, ready with {servers * len(blocks)} blocks", started[0][0], started[1][0], "s", False, "2 s"),
           ("resident then", started[0][1], started[1][1], "MiB", False, "200 MiB"),
           ("query over everything", asked[0], asked[1], "s", False, "5x"),
           ("compacting and downsampling, CPU", compacted[0][0], compacted[1][0], "s", False, "5x"),
-          ("peak resident meanwhile", compacted[0][1], compacted[1][1], "MiB", False, "")])
+          ("peak resident meanwhile", compacted[0][1], compacted[1][1], "MiB", False, ""),
+          ("the same with a fifth of the days", smaller[0][1], smaller[1][1], "MiB", False, "")])
