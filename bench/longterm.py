@@ -91,7 +91,7 @@ def starting(binary, blocks, servers):
 
 
 def asking(binary, blocks, days):
-    """Seconds of a query over everything."""
+    """Seconds of a query over everything, and the CPU seconds that it costs store and querier."""
     store = role(binary, "store", config(bucket_of(blocks)), f"--data-dir={scratch()}")
     querier = role(binary, "query", f"--endpoint=127.0.0.1:{store.grpc}")
     end = START + days * 24 * HOUR
@@ -101,10 +101,12 @@ def asking(binary, blocks, days):
         if time.monotonic() > deadline:
             raise SystemExit(f"{binary} query finds nothing")
         time.sleep(0.1)
-    took = timed(lambda: querier.call("GET", path), 3)
+    before, rounds = store.cpu() + querier.cpu(), 3
+    took = timed(lambda: querier.call("GET", path), rounds)
+    cpu = (store.cpu() + querier.cpu() - before) / (rounds + 1)  # timed() warms up with one
     querier.stop()
     store.stop()
-    return took
+    return took, cpu
 
 
 def run(opt):
@@ -119,7 +121,8 @@ def run(opt):
     show(f"Thanos's roles: {days} days of {series:,} series every {STEP} s, in {len(blocks)} blocks",
          [(f"store gateway, ready with {servers * len(blocks)} blocks", started[0][0], started[1][0], "s", False, "2 s"),
           ("resident then", started[0][1], started[1][1], "MiB", False, "200 MiB"),
-          ("query over everything", asked[0], asked[1], "s", False, "5x"),
+          ("query over everything", asked[0][0], asked[1][0], "s", False, "5x"),
+          ("its CPU, store and querier", asked[0][1], asked[1][1], "s", False, ""),
           ("compacting and downsampling, CPU", compacted[0][0], compacted[1][0], "s", False, "5x"),
           ("peak resident meanwhile", compacted[0][1], compacted[1][1], "MiB", False, ""),
           ("the same with a fifth of the days", smaller[0][1], smaller[1][1], "MiB", False, "")])
