@@ -588,6 +588,7 @@ bool call_setup(struct http_call_state *s, struct err *err)
     }
     curl_easy_setopt(e, CURLOPT_ERRORBUFFER, s->error_text);
     curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L); /* else ending a call waits for its name's look-up, and the whole loop with it */
     curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(e, CURLOPT_TCP_KEEPALIVE, 1L);
