@@ -2,14 +2,27 @@
 
 #include "base/buf.h"
 #include "base/num.h"
+#include "base/utf8.h"
 
 json_t *js_parse(struct str text, struct err *err)
 {
     json_error_t e;
+    struct buf valid = { 0 };
+    if (!utf8_valid(text)) { /* as Go: one bad byte does not cost the list */
+        utf8_append_valid(&valid, text);
+        text = buf_view(&valid);
+    }
     json_t *document = json_loadb(text.p, text.n, JSON_DECODE_ANY | JSON_ALLOW_NUL, &e);
+    buf_deinit(&valid);
     if (!document)
         err_set(err, ERR_INVALID, "invalid JSON: line %d: %s", e.line, e.text);
     return document;
+}
+
+bool js_expect(const json_t *value, json_type type, struct err *err)
+{
+    return json_typeof(value) == type || json_is_null(value) ||
+           err_set(err, ERR_INVALID, "invalid JSON: expected %s", type == JSON_ARRAY ? "an array" : "an object");
 }
 
 struct str js_text(const json_t *value)

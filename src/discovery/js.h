@@ -12,6 +12,8 @@
 #include <stdint.h>
 
 json_t *js_parse(struct str text, struct err *err); /* one reference; NULL with its line */
+/* JSON_ARRAY or JSON_OBJECT, or null. An answer of another shape, a proxy's error say, must not pass for a list without targets. */
+MUST_CHECK bool js_expect(const json_t *value, json_type type, struct err *err);
 
 struct str js_str(const json_t *object, const char *key);
 struct str js_text(const json_t *value); /* of a string */

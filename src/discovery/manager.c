@@ -48,9 +48,14 @@ static bool node_eq(const struct yaml_node *a, const struct yaml_node *b)
     if (a->kind != b->kind || a->n != b->n || !str_eq(a->text, b->text))
         return false;
     bool eq = true;
-    for (size_t i = 0; eq && i < a->n; i++)
-        eq = a->kind == YAML_MAPPING ? node_eq(a->pairs[i].key, b->pairs[i].key) && node_eq(a->pairs[i].value, b->pairs[i].value)
-                                     : node_eq(a->items[i], b->items[i]);
+    for (size_t i = 0; eq && i < a->n; i++) {
+        if (a->kind != YAML_MAPPING) {
+            eq = node_eq(a->items[i], b->items[i]);
+            continue;
+        }
+        const struct yaml_node *other = node_eq(a->pairs[i].key, b->pairs[i].key) ? b->pairs[i].value : yaml_get(b, a->pairs[i].key->text);
+        eq = other && node_eq(a->pairs[i].value, other);
+    }
     return eq;
 }
 

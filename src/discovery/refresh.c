@@ -268,6 +268,12 @@ const json_t *refresh_json(struct refresh *r, size_t i, struct err *err)
     return keep_document(f, document);
 }
 
+const json_t *refresh_array(struct refresh *r, size_t i, struct err *err)
+{
+    const json_t *document = refresh_json(r, i, err);
+    return document && js_expect(document, JSON_ARRAY, err) ? document : NULL;
+}
+
 const json_t *refresh_xml(struct refresh *r, size_t i, struct err *err)
 {
     struct str body;

@@ -51,6 +51,7 @@ struct ask *refresh_getf(struct refresh *r, const char *fmt, ...) PRINTF_LIKE(2,
 MUST_CHECK bool refresh_body(struct refresh *r, size_t i, struct str *body, struct err *err);
 /* The same, read as JSON; borrowed until the look ends. */
 const json_t *refresh_json(struct refresh *r, size_t i, struct err *err);
+const json_t *refresh_array(struct refresh *r, size_t i, struct err *err); /* JSON that has to be an array */
 const json_t *refresh_xml(struct refresh *r, size_t i, struct err *err); /* XML, as xml_to_json() shows it */
 json_t *refresh_new_array(struct refresh *r); /* empty; it lives until the look ends */
 MUST_CHECK bool refresh_put(struct refresh *r, struct group_draft *g, struct err *err);

@@ -9,6 +9,7 @@ import urllib.parse
 import zlib
 
 from harness import *
+from net_lib import bind, own_mounts
 
 CONFIG = """
 global: {scrape_interval: 1s, scrape_timeout: 900ms}
@@ -185,6 +186,22 @@ def dead_targets_delay_nobody():
     exporter.socket.close()
 
 
+def a_silent_name_server_and_a_pipe_hold_up_nobody():
+    if run(["unshare", "--mount", "true"])[0] != 0:
+        raise Skip("no mount namespace")
+    exporter, folder, address = Exporter({"metrics": good}), scratch(), f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+    with open(f"{folder}/resolv.conf", "w", encoding="ascii") as f:
+        f.write(f"nameserver {address}\noptions timeout:30 attempts:5\n")
+    os.mkfifo(f"{folder}/pipe.json")
+    jobs = job("dead", [f"n{i}.test:80" for i in range(16)], f"file_sd_configs: [{{files: ['{folder}/*.json']}}]\n  ")
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind((address, 53))
+        Server(CONFIG % (jobs + job("alive", [f"127.0.0.1:{exporter.port}"])), extra=["--storage.tsdb.path=" + scratch()],
+               preexec=lambda: (own_mounts(), bind(f"{folder}/resolv.conf", "/etc/resolv.conf")))
+        wait_for("it is asked after the others' time ran out", lambda: len(exporter.asked) > 4, 60)
+    exporter.socket.close()
+
+
 def a_target_that_explodes_loses_only_its_new_series():
     exporter = Exporter({"metrics": lambda c: answer(c, b"a 1\nb 1\n" + b"".join(
         b"c{n=\"%d\"} 1\n" % n for n in (range(1000) if len(exporter.asked) > 2 else ())))})
@@ -212,4 +229,5 @@ def failures_are_written_to_their_file():
 
 if __name__ == "__main__":
     main([hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
-          long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file])
+          long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file,
+          a_silent_name_server_and_a_pipe_hold_up_nobody])

@@ -361,10 +361,10 @@ static bool take(struct consul *s, struct query *q, const struct answer *r, stru
     json_t *json = js_parse(buf_view(&r->body), err);
     if (!json)
         return false;
-    bool ok = true;
-    if (s->datacenter.n == 0) {
+    bool ok = js_expect(json, q->service.n ? JSON_ARRAY : JSON_OBJECT, err);
+    if (ok && s->datacenter.n == 0) {
         ok = take_datacenter(s, json, err);
-    } else {
+    } else if (ok) {
         q->index = index;
         q->known = true;
         if (q->service.n)

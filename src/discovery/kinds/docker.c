@@ -238,8 +238,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         docker_ask(r, "/networks", false);
         return REFRESH_ASK;
     }
-    const json_t *containers = refresh_json(r, 0, err);
-    const json_t *networks = containers ? refresh_json(r, 1, err) : NULL;
+    const json_t *containers = refresh_array(r, 0, err);
+    const json_t *networks = containers ? refresh_array(r, 1, err) : NULL;
     if (!networks)
         return REFRESH_FAILED;
     group_draft_init(&g, r->arena, STR("Docker"));

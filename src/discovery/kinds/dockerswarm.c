@@ -201,7 +201,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         return REFRESH_ASK;
     }
     for (size_t i = 0; i < r->answers_count; i++)
-        if (!(answers[i] = refresh_json(r, i, err)))
+        if (!(answers[i] = refresh_array(r, i, err)))
             return REFRESH_FAILED;
     group_draft_init(&g, r->arena, STR("DockerSwarm"));
     if (nodes)

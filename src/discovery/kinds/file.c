@@ -95,7 +95,8 @@ static bool read_file(struct mechanism *m, struct str path, size_t *groups)
     struct target_list list = { 0 };
     struct fs_stat st;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    bool ok = fs->stat(fs, path, &st, &err) && fs_read_file(fs, path, FILE_BYTES_MAX, &text, &err) &&
+    /* What has no size is not opened: a pipe would keep the thread. */
+    bool ok = fs->stat(fs, path, &st, &err) && (st.size_bytes == 0 || fs_read_file(fs, path, FILE_BYTES_MAX, &text, &err)) &&
               read_list(&scratch, path, buf_view(&text), &list, &err);
     for (size_t i = 0; ok && i < list.n; i++) {
         const struct target_group *g = target_list_group(&scratch, &list, i, "__meta_filepath", path, &err);
@@ -138,12 +139,13 @@ static void drop_old(struct file_sd *f, const struct known_file *now, size_t n)
     arena_deinit(&scratch);
 }
 
-static void list_files(struct mechanism *m, struct buf *names)
+static void list_files(struct mechanism *m, struct arena *a, struct buf *names)
 {
     const struct file_config *c = (const void *)m->config;
     for (size_t i = 0; i < c->files.n; i++) {
         struct err err = { 0 };
-        if (!glob_list(m->world->fs, c->files.v[i], names, &err))
+        struct str pattern = str_contains(c->files.v[i], STR("*")) ? http_path_clean(a, c->files.v[i]) : c->files.v[i]; /* as Go's Glob */
+        if (!glob_list(m->world->fs, pattern, names, &err))
             log_error("Error expanding glob", LOG_STR("glob", c->files.v[i]), LOG_ERR(&err), LOG_CSTR("discovery", "file"),
                       LOG_STR("config", m->consumer));
     }
@@ -155,7 +157,7 @@ static void scan(struct file_sd *f)
     struct arena memory;
     struct buf names = { 0 };
     arena_init(&memory, ARENA_NO_LIMIT);
-    list_files(&f->m, &names);
+    list_files(&f->m, &memory, &names);
     size_t n = 0, capacity = 0;
     for (size_t i = 0; i < names.n; i++)
         capacity += names.p[i] == '\0';

@@ -82,7 +82,7 @@ static enum refresh_next look(struct refresh *r, struct err *err)
     }
     group_draft_init(&g, r->arena, STR("Nomad"));
     for (size_t i = 0; i < r->answers_count; i++) {
-        const json_t *answer = refresh_json(r, i, err);
+        const json_t *answer = refresh_array(r, i, err);
         if (!answer)
             return REFRESH_FAILED;
         if (r->round == 1 && ask_services(r, answer))

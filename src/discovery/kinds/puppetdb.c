@@ -101,7 +101,7 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         ask(r);
         return REFRESH_ASK;
     }
-    const json_t *resources = refresh_json(r, 0, err);
+    const json_t *resources = refresh_array(r, 0, err);
     if (!resources || !answer_check_is_json(&r->answers[0]->answer, err))
         return REFRESH_FAILED;
     struct group_draft g;

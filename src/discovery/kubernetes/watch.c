@@ -1,6 +1,7 @@
 /* W1  Exactly one of two: an ask is under way, or `retry` says when the next begins.
  * W2  An object that a list does not have is deleted when the list is complete, never before.
- * W3  A version is taken over only after its event has been handled, so that nothing is skipped when a watch breaks. */
+ * W3  A version is taken over only after its event has been handled, so that nothing is skipped when a watch breaks.
+ * W4  After an error in a watch comes a list: from the same version on it would meet the same again. But a busy server is spared that. */
 #include "discovery/kubernetes/watch.h"
 
 #include "base/log.h"
@@ -88,7 +89,7 @@ static void begin_list(struct k8s_watch *w)
 {
     w->stage = K8S_LIST;
     w->list++;
-    w->gone = false;
+    w->gone = w->broken = false;
     buf_reset(&w->next_page);
 }
 
@@ -153,6 +154,7 @@ static void forget(struct k8s_watch *w, struct str key)
 /* A value that is no object ends what is under way. */
 static bool refuse(struct k8s_watch *w, const struct err *err)
 {
+    w->broken = true;
     log_warn("Bad answer of the Kubernetes API", LOG_ERR(err), LOG_CSTR("resource", resources[w->resource].name),
              LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
     return false;
@@ -176,7 +178,7 @@ static bool take_error(struct k8s_watch *w, const json_t *status)
     struct err err = { 0 };
     struct str reason = js_str(status, "reason");
     w->gone = js_i64(status, "code") == 410 || str_eq(reason, STR("Expired")) || str_eq(reason, STR("Gone"));
-    if (w->gone)
+    if (w->gone || js_i64(status, "code") == 429)
         return false;
     err_set(&err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(status, "message")));
     return refuse(w, &err);
@@ -306,8 +308,10 @@ static void end_watch(struct k8s_watch *w, const struct answer *r)
 {
     struct err err = { 0 };
     bool refused = r->status && r->status != 200, forgotten = w->gone || r->status == 410;
-    if (refused || forgotten)
+    bool in_vain = r->status == 200 && w->events == 0 && w->backoff_ms > BACKOFF_MS_MIN && w->m->now.ms - w->since.ms < SHORT_WATCH_MS;
+    if (r->status != 429 && (refused || forgotten || w->broken || in_vain))
         begin_list(w);
+    w->broken = false;
     w->list_is_new = forgotten;
     if (refused && !forgotten) {
         (void)!answer_check(r, &err);

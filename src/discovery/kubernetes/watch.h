@@ -37,6 +37,7 @@ struct k8s_watch {
     struct buf version, next_page;
     uint64_t list; /* number of the list that is under way or was last */
     bool list_is_new; /* the server is asked itself, not what it remembers */
+    bool broken;      /* the watch brought an error, or what cannot be read */
     bool gone;        /* the watch was told that its version is too old */
     size_t events;    /* of this watch */
     mono_ms since;    /* when it was asked */

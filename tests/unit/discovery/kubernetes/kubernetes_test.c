@@ -109,6 +109,28 @@ static void a_forgotten_version_lists_again_and_drops_what_is_gone(void **state)
     hand_end(&h);
 }
 
+static void an_error_in_a_watch_lists_again_unless_the_server_is_busy(void **state)
+{
+    static const char *const events[][2] = {
+        { "{\"type\":\"ERROR\",\"object\":{\"code\":504}}\n", "limit=500" },
+        { "{\"type\":\"ADDED\",\"object\":null}\n", "limit=500" },
+        { "{\"type\":\"ERROR\",\"object\":{\"code\":429}}\n", "watch=true" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(events); i++) {
+        struct hand h;
+        begin(&h);
+        list(&h, "limit", LIST("5", "", SERVICE("a", "1")));
+        struct ask *a = hand_take(&h, "watch");
+        assert_false(stream(&h, a, events[i][0]));
+        hand_answer(&h, a, 200, NULL, NULL, STR_EMPTY);
+        hand_wake(&h);
+        hand_take(&h, events[i][1]);
+        assert_string_equal(hand_targets(&h), TARGET("a"));
+        hand_end(&h);
+    }
+}
+
 static void a_refusal_says_why(void **state)
 {
     struct hand h;
@@ -188,6 +210,7 @@ int main(void)
         cmocka_unit_test(a_watch_goes_on_where_it_was),
         cmocka_unit_test(a_server_that_fell_silent_is_asked_again),
         cmocka_unit_test(a_forgotten_version_lists_again_and_drops_what_is_gone),
+        cmocka_unit_test(an_error_in_a_watch_lists_again_unless_the_server_is_busy),
         cmocka_unit_test(a_refusal_says_why),
         cmocka_unit_test(refusals_are_repeated_less_and_less_often),
         cmocka_unit_test(a_kubeconfig_says_where_and_who),
