@@ -187,9 +187,9 @@ static bool slot_resolved(const struct alert_slot *s, struct wire_time now)
 
 enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now)
 {
-    if (s->held)
-        return ALERT_HELD;
-    return slot_resolved(s, now) ? ALERT_RESOLVED : ALERT_FIRING;
+    if (!slot_resolved(s, now))
+        return ALERT_FIRING;
+    return s->held ? ALERT_HELD : ALERT_RESOLVED;
 }
 
 static void slot_set_times(struct alert_slot *s, const struct alert_spec *spec)
@@ -498,6 +498,14 @@ enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_ti
     return slot_changed(st, now, s, was_resolved, ALERT_RESENT);
 }
 
+/* Has it run out in the gap, or has a long one left it less time than it took? Its sender's next round may come too late then. */
+static bool gap_used_it_up(const struct alert_slot *s, struct wire_time alive, struct wire_time now)
+{
+    struct wire_time since = wire_time_cmp(s->updated_at, alive) > 0 ? s->updated_at : alive;
+    int64_t gap_ms = wire_time_to_ms(now) - wire_time_to_ms(since);
+    return wire_time_cmp(s->ends_at, alive) > 0 && slot_resolved(s, wire_time_add_ms(now, gap_ms < ALERT_LONG_GAP_MS ? 0 : gap_ms));
+}
+
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
 {
     struct alert_slot *s;
@@ -505,7 +513,7 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
         st->alive = alive;
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
         bool resolved_by_sender = wire_time_cmp(s->ends_at, s->updated_at) <= 0;
-        if (s->listed && !resolved_by_sender && slot_resolved(s, now) && wire_time_cmp(s->ends_at, alive) > 0)
+        if (s->listed && !resolved_by_sender && gap_used_it_up(s, alive, now))
             slot_set_held(st, s, true);
     }
     st->version++;

@@ -36,7 +36,7 @@ struct alert_slot {
     uint32_t refs;        /* of groups and the inhibitor */
     bool timeout;         /* ends_at was derived from resolve_timeout */
     bool listed;          /* false: collected, only referenced */
-    bool held;            /* restored, ran out while nobody was listening; see alert_store_restored() */
+    bool held;            /* its end does not count, since nobody was listening; see alert_store_restored() */
     enum alert_mark mark; /* what the last flush found, for metrics */
     void *memo[ALERT_MEMOS];
 };
@@ -89,7 +89,9 @@ enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_ti
 
 /* Restoring is over. Alerts whose end lies after `alive` (the last sign of life of the process before: what the files
  * say) and not after `now`, and that no sender resolved, are held: shown as firing, they start no notification, and
- * their group sends no resolved one, until a sender or a peer speaks of them. Returns how many. */
+ * their group sends no resolved one, until a sender or a peer speaks of them. After a gap of ALERT_LONG_GAP_MS or more
+ * the same goes, from their end on, for those that have less time left than the gap took. Returns how many, with these. */
+#define ALERT_LONG_GAP_MS 30000
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
 /* The sign of life to be written to files (ALERT_RECORD_SAVED): `now`, but as long as alerts are held the one of the
  * process before, so that they are held again if this process ends, too. */

@@ -235,7 +235,7 @@ static void held_alerts_are_those_that_ran_out_unheard(void **state)
     struct alert_store *st = new_store(0);
     struct alert_slot *resolved, *ahead, *ran_out, *before;
     put(st, "resolved", 0, 90, 95, &resolved); /* a sender resolved it */
-    put(st, "ahead", 0, 900, 95, &ahead);
+    put(st, "ahead", 0, 1400, 95, &ahead);
     put(st, "ran_out", 0, 300, 95, &ran_out);
     put(st, "before", 0, 97, 95, &before); /* ran out while the process was alive */
     assert_int_equal(alert_store_restored(st, at(100), at(700)), 1);

@@ -512,6 +512,26 @@ static void held_alerts_are_held_again_after_a_second_restart(void **state)
     alert_world_deinit(&w);
 }
 
+static void what_runs_out_just_after_a_long_absence_is_held(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    begin(&w);
+    alert_world_post(&w, "alertname=A,n=a", 240000);
+    alert_world_run(&w, 20000);
+    alert_world_post(&w, "alertname=B,n=b", 240000);
+    restart_process(&w, 210000);
+    alert_world_peers(&w, NULL, true);
+    alert_world_run(&w, 55000); /* both run out before their sender's next round */
+    assert_int_equal(w.sent_count, 2);
+    expect_sent(&w, 1, 230000, "b", NOTIFY_REASON_FIRST); /* until then they fire as any other */
+    alert_world_post_at(&w, "alertname=A,n=a", -285000, HOUR_MS);
+    alert_world_run(&w, 300000);
+    assert_int_equal(w.sent_count, 3);
+    assert_true(str_eq(w.sent[2].alerts, STR("b(resolved)")));
+    alert_world_deinit(&w);
+}
+
 static void what_ran_out_over_a_pause_is_held(void **state)
 {
     (void)state;
@@ -654,6 +674,7 @@ int main(void)
         cmocka_unit_test(timer_that_is_ahead_keeps_its_instant),
         cmocka_unit_test(stop_keeps_timers_and_what_was_being_said_is_due_at_once),
         cmocka_unit_test(held_alerts_are_held_again_after_a_second_restart),
+        cmocka_unit_test(what_runs_out_just_after_a_long_absence_is_held),
         cmocka_unit_test(what_ran_out_over_a_pause_is_held),
         cmocka_unit_test(twenty_thousand_groups_due_at_once_are_cut_into_slices),
         cmocka_unit_test(view_is_shared_until_something_changes),
