@@ -145,7 +145,9 @@ static bool restore_file(struct keeper *k, enum keeper_file_kind which, const ch
     if (ok && !load(k, buf_view(&file), &damage)) {
         size_t loaded = load_what_is_whole(k, buf_view(&file), load);
         struct str copy = arena_printf(&k->arena, "%.*s.damaged", STR_ARG(path));
-        ok = fs_replace_file(k->fs, copy, buf_view(&file), err);
+        struct err unkept = { 0 };
+        if (!fs_replace_file(k->fs, copy, buf_view(&file), &unkept))
+            copy = arena_printf(&k->arena, "nowhere: %.*s", STR_ARG(err_text(&unkept)));
         KEEPER_TELL(k, LOG_ERROR, "A snapshot is damaged; what is whole in it is in force, the rest comes from the other replicas",
                     LOG_CSTR("snapshot", name), LOG_INT("records", loaded), LOG_STR("kept", copy), LOG_ERR(&damage));
     }

@@ -148,6 +148,21 @@ static void a_silence_is_in_force_passed_on_and_answered_at_once(void **state)
     end(&w);
 }
 
+static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **state)
+{
+    (void)state;
+    struct world w;
+    struct err err = { 0 };
+    begin(&w);
+    keeper_free(w.k);
+    memfs_put(w.disk, STR("data/nflog"), STR("\x05\x07torn"));
+    memfs_set_faults(w.disk, &(struct memfs_faults){ .capacity_bytes = memfs_bytes(w.disk) });
+    assert_true(open_keeper(&w, &w.k, &err));
+    perform(&w);
+    assert_true(str_contains(buf_view(&w.lines), STR("A snapshot is damaged")));
+    end(&w);
+}
+
 static void a_refused_silence_leaves_no_trace(void **state)
 {
     (void)state;
@@ -451,6 +466,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_silence_is_in_force_passed_on_and_answered_at_once),
+        cmocka_unit_test(a_damaged_snapshot_on_a_full_disk_does_not_end_the_start),
         cmocka_unit_test(a_refused_silence_leaves_no_trace),
         cmocka_unit_test(nobody_waits_for_a_disk_that_hangs),
         cmocka_unit_test(an_alert_that_is_not_in_the_journal_is_not_promised_later),
