@@ -322,10 +322,8 @@ static void attempt_step(struct stage_call *c, struct run *r)
 {
     if (!mono_before(c->now, r->timer.deadline))
         notify_turn_overdue(c, r);
-    if (!r->overdue || r->called_off || !r->undecided || !notify_is_said(c, r))
-        return;
-    r->called_off = true;
-    notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
+    if (r->overdue && !r->called_off && r->undecided && notify_is_said(c, r))
+        notify_turn_call_off(c, r);
 }
 
 static void run_step(struct stage_call *c, struct run *r)

@@ -5,6 +5,7 @@
  *
  *   O1  After OUTAGE_FAILURES failures in a row only one attempt each PROBE_GAP_MS is made. Any other that falls due counts as
  *       failed without having been made: it backs off, and its turn goes to the next replica, whose way out may be open.
+ *       A run's first FRESH_TRIES have such an allowance of their own: a receiver may fail for many groups and yet take a new one.
  *   O2  A success lets WOKEN_PER_SUCCESS of those that wait try at once, whose successes let others: a receiver that recovers has
  *       all of them after a few round trips, one that still fails mostly is left alone again.
  *   O3  A run whose early attempt failed too waits out its back-off before it may be woken again: one group that its receiver
@@ -15,11 +16,11 @@
 #include "base/mem.h"
 #include "notify/notifier_int.h"
 
-enum { OUTAGE_FAILURES = 16, PROBE_GAP_MS = 50, WOKEN_PER_SUCCESS = 4 };
+enum { OUTAGE_FAILURES = 16, PROBE_GAP_MS = 50, FRESH_TRIES = 3, WOKEN_PER_SUCCESS = 4 };
 
 struct outage {
     uint32_t failures; /* in a row */
-    mono_ms probe_at;
+    mono_ms probe_at, fresh_probe_at;
     struct buf error;  /* of the last failure */
     enum send_reason reason;
     struct run *first, *last; /* who backs off, the longest first */
@@ -41,9 +42,10 @@ bool notify_outage_admits(struct notifier *nt, mono_ms now, const struct run *r)
     struct outage *o = map64_get(&nt->outages, key_of(r));
     if (!o || o->failures < OUTAGE_FAILURES)
         return true;
-    if (mono_before(now, o->probe_at))
+    mono_ms *at = r->tries < FRESH_TRIES ? &o->fresh_probe_at : &o->probe_at;
+    if (mono_before(now, *at))
         return false;
-    o->probe_at = mono_add(now, PROBE_GAP_MS);
+    *at = mono_add(now, PROBE_GAP_MS);
     return true;
 }
 

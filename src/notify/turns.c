@@ -176,13 +176,20 @@ static mono_ms ask_from(const struct run *r)
     return mono_add(own_time(r), r->tries ? -RETRY_LEAD_MS : -lead_ms(r->flush->nt));
 }
 
-/* Is an attempt for the same log entry in flight on this node (an abandoned flush, a sibling route)? */
-static bool twin_in_flight(const struct run *r)
+/* Whose attempt for the same log entry is in flight on this node (an abandoned flush, a sibling route); NULL: nobody's. */
+static struct run *twin_in_flight(const struct run *r)
 {
-    for (const struct run *t = map64_get(&r->flush->nt->by_claim, r->claim); t; t = t->same)
+    for (struct run *t = map64_get(&r->flush->nt->by_claim, r->claim); t; t = t->same)
         if (t != r && t->attempt && str_eq(t->key, r->key))
-            return true;
-    return false;
+            return t;
+    return NULL;
+}
+
+void notify_turn_call_off(struct stage_call *c, struct run *r)
+{
+    if (!r->called_off)
+        notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
+    r->called_off = true;
 }
 
 static bool may_borrow(const struct stage_call *c, const struct run *r)
@@ -206,7 +213,10 @@ bool notify_turn_asks(const struct stage_call *c, const struct run *r)
 mono_ms notify_turn_due(struct stage_call *c, struct run *r)
 {
     struct notifier *nt = c->nt;
-    if (twin_in_flight(r))
+    struct run *twin = twin_in_flight(r);
+    if (twin && twin->overdue && twin->flush->abandoned) /* the reload may have mended just that */
+        notify_turn_call_off(c, twin);
+    if (twin)
         return r->flush->deadline; /* woken when that has ended */
     mono_ms own = own_time(r), at = own;
     if (nt->alone)
@@ -358,6 +368,8 @@ void notify_turn_overdue(struct stage_call *c, struct run *r)
     r->overdue = true;
     note_hang(c, r);
     offer(c, r);
+    if (r->flush->abandoned)
+        notify_wake_twins(nt, r->claim);
 }
 
 /* That it took so long says nothing of the receiver: its answer may be here already. */

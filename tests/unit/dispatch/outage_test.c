@@ -18,14 +18,18 @@ struct receiver {
     const struct alert_world *w;
     int64_t up_at_ms;       /* since the world began */
     const char *never;      /* group key that it never takes; NULL: it takes all */
+    const char *always;     /* one that it takes even while it is down */
+    bool hangs;
     size_t asked, never_asked;
 };
 
 static enum send_verdict receive(void *arg, struct alert_world_sent *s, int64_t *delay_ms)
 {
     struct receiver *r = arg;
-    *delay_ms = 5;
+    *delay_ms = r->hangs ? HOUR_MS : 5;
     r->asked++;
+    if (r->always && str_eq(s->group_key, str_c(r->always)))
+        return SEND_DONE;
     if (r->never && str_eq(s->group_key, str_c(r->never))) {
         r->never_asked++;
         return SEND_RETRY;
@@ -125,6 +129,40 @@ static void group_that_is_never_taken_is_tried_at_most_twice_as_often(void **sta
     alert_world_deinit(&w);
 }
 
+static void new_group_does_not_wait_behind_those_that_keep_failing(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    struct receiver r = { .up_at_ms = HOUR_MS, .always = "{}:{alertname=\"A0\"}" };
+    begin(&w, &r);
+    post(&w, 1, GROUPS);
+    alert_world_run(&w, 5000);
+    post(&w, 0, 1);
+    alert_world_run(&w, 1010);
+    assert_int_equal(succeeded(&w), 1);
+    alert_world_deinit(&w);
+}
+
+static void reload_does_not_wait_for_an_attempt_that_hangs(void **state)
+{
+    (void)state;
+    static const int64_t reload_ms[] = { 3000, 19000 }; /* before it is overdue, and after */
+    for (size_t i = 0; i < ARRAY_LEN(reload_ms); i++) {
+        struct alert_world w;
+        struct receiver r = { .hangs = true };
+        begin(&w, &r);
+        post(&w, 0, 1);
+        alert_world_run(&w, reload_ms[i]);
+        r.hangs = false;
+        alert_world_configure(&w, config);
+        alert_world_run(&w, 20000 - reload_ms[i]);
+        assert_int_equal(w.sent_count, 2);
+        assert_true(w.sent[0].cancelled);
+        assert_int_equal(w.records, 1);
+        alert_world_deinit(&w);
+    }
+}
+
 static void reload_forgets_the_outage(void **state)
 {
     (void)state;
@@ -149,6 +187,8 @@ int main(void)
         cmocka_unit_test(receiver_that_recovers_has_all_within_a_second),
         cmocka_unit_test(group_that_was_never_tried_is_sent_when_the_receiver_recovers),
         cmocka_unit_test(group_that_is_never_taken_is_tried_at_most_twice_as_often),
+        cmocka_unit_test(new_group_does_not_wait_behind_those_that_keep_failing),
+        cmocka_unit_test(reload_does_not_wait_for_an_attempt_that_hangs),
         cmocka_unit_test(reload_forgets_the_outage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
