@@ -25,7 +25,6 @@
 #define STATE_SLICE_BYTES  (64 * 1024)  /* of a state for a peer, a turn */
 #define LEAVE_MS           12000
 #define ALERTS_HEARD_MS    500 /* an exchange of alerts that differ a little takes a few round trips */
-#define RESOLVED_RECENT_MS ((int64_t)ALERT_SYNC_INTERVAL_MS * 4)
 
 struct mesh_thread {
     struct mesh_thread_options o;
@@ -112,7 +111,7 @@ static bool counts(const struct alert_slot *s, wall_ms now, bool *resolved)
 {
     wall_ms ends = wire_time_to_ms(s->ends_at);
     *resolved = ends <= now;
-    return ends > now - RESOLVED_RECENT_MS;
+    return ends > now - ALERT_SYNC_RECENT_MS;
 }
 
 static void sync_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS])
@@ -133,9 +132,9 @@ static void sync_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(voi
     struct mesh_thread *m = arg;
     uint32_t cursor = 0;
     struct alert_slot *s;
-    bool resolved;
+    (void)now;
     while ((s = alert_store_next(alert_thread_alerts(m->alerts), &cursor)) != NULL)
-        if (s->fp >> 56 == bucket && counts(s, now, &resolved))
+        if (s->fp >> 56 == bucket)
             visit(visit_arg, entry_of(s));
 }
 

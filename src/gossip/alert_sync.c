@@ -337,14 +337,15 @@ static bool take_digest(struct alert_sync *s, struct sync_peer *p, struct str bo
 static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs)
 {
     struct alert_sync_entry ours;
+    bool long_over = theirs.ends_at <= s->now_wall - ALERT_SYNC_RECENT_MS;
     if (!s->config.store.lookup(s->config.store.arg, theirs.fp, &ours))
-        return true;
+        return !long_over;
     if (theirs.updated_at <= ours.updated_at)
         return false;
     bool they_resolved = theirs.ends_at <= s->now_wall, we_resolved = ours.ends_at <= s->now_wall;
     if (they_resolved != we_resolved)
         return true;
-    return ours.ends_at <= s->now_wall + lasts_ms(s) && theirs.ends_at > ours.ends_at;
+    return !long_over && ours.ends_at <= s->now_wall + lasts_ms(s) && theirs.ends_at > ours.ends_at;
 }
 
 static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body)

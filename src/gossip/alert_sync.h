@@ -31,6 +31,7 @@
 #define ALERT_SYNC_FETCH  "tocsin.alert.fetch"
 
 #define ALERT_SYNC_INTERVAL_MS 15000
+#define ALERT_SYNC_RECENT_MS   60000 /* an end that is older matters only to who takes the alert for firing */
 #define ALERT_SYNC_BUCKETS     256 /* fingerprint >> 56 */
 
 struct alert_sync_entry {
@@ -41,10 +42,10 @@ struct alert_sync_entry {
 /* The store. All calls come from inside alert_sync_step(). */
 struct alert_sync_store {
     void *arg;
-    /* For each alert that is firing at now_wall, or was resolved less than ALERT_SYNC_INTERVAL_MS * 4 ago:
+    /* For each alert that is firing at now_wall, or was resolved less than ALERT_SYNC_RECENT_MS ago:
      * out[fp >> 56] ^= alert_sync_mix(fp, resolved). Kept up to date or computed, as the store likes. */
     void (*bucket_hashes)(void *arg, wall_ms now_wall, uint64_t out[ALERT_SYNC_BUCKETS]);
-    /* Calls visit for every alert of the bucket that bucket_hashes() counts. */
+    /* Calls visit for every alert of the bucket, however long ago it ended: the peer may have been away since. */
     void (*bucket_list)(void *arg, wall_ms now_wall, unsigned bucket,
                         void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg);
     /* Calls visit for firing alerts with ends_at <= before, at most `max` of them. */

@@ -74,6 +74,20 @@ def a_lost_directory_is_filled_by_the_others():
     c.expect_once(names)
 
 
+def who_comes_back_hears_what_ended_long_ago():
+    c = Cluster("tocsin", "tocsin")
+    away, other = c.nodes
+    began = time.time() - 600
+    for node in c.nodes:
+        post_alerts(node.port, alert("Over", starts=began, ends=began + 7200))
+    away.kill()
+    post_alerts(other.port, alert("Over", starts=began, ends=began + 300))
+    other.kill()  # with whatever it still had to tell
+    for node in c.nodes:
+        node.restart()
+    wait_for("it has ended there, too", lambda: not get_json(away.port, "/api/v2/alerts"), 90, 0.1)
+
+
 def with_different_configurations_each_notifies():
     c = Cluster("tocsin", "tocsin")
     c.nodes[1].kill()
@@ -128,4 +142,4 @@ def a_damaged_snapshot_costs_what_is_damaged():
 
 main([a_damaged_snapshot_costs_what_is_damaged, a_group_wait_goes_on_after_kill_9, a_sender_that_died_lets_its_alerts_resolve, a_name_that_does_not_resolve_delays_nobody_else,
       a_lost_directory_is_filled_by_the_others, with_different_configurations_each_notifies, a_folder_has_one_process,
-      a_folder_that_cannot_be_written_ends_the_start_in_one_line])
+      a_folder_that_cannot_be_written_ends_the_start_in_one_line, who_comes_back_hears_what_ended_long_ago])

@@ -66,8 +66,9 @@ static void bucket_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(v
 {
     struct side *s = arg;
     struct alert_sync_entry *e;
+    (void)now;
     for (size_t at = 0; (e = map64_next(&s->alerts, &at)) != NULL;)
-        if (e->fp >> 56 == bucket && e->ends_at > now - 4 * ALERT_SYNC_INTERVAL_MS)
+        if (e->fp >> 56 == bucket)
             visit(visit_arg, *e);
 }
 static void expiring(void *arg, wall_ms now, wall_ms before, size_t max, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)

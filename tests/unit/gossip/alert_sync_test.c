@@ -61,7 +61,7 @@ static void bucket_list(void *arg, wall_ms t, unsigned bucket, void (*visit)(voi
     struct alert_sync_entry *e;
     (void)t;
     for (size_t at = 0; (e = map64_next(&r->alerts, &at)) != NULL;)
-        if (e->fp >> 56 == bucket && counted(e))
+        if (e->fp >> 56 == bucket)
             visit(visit_arg, *e);
 }
 static void expiring(void *arg, wall_ms t, wall_ms before, size_t max, void (*visit)(void *, struct alert_sync_entry), void *visit_arg)
