@@ -17,7 +17,7 @@ def a_partition_notifies_on_both_sides_and_heals():
         alone, pair = c.nodes[0].make_silence("alone"), c.nodes[1].make_silence("pair")
         names = [f"apart{i}" for i in range(20)]
         c.fire(names)
-        wait_for("each is said", lambda: set(names) <= set(c.heard()), 40, 0.1)
+        wait_for("each is said by both sides", lambda: all(c.heard()[n] >= 2 for n in names), 60, 0.1)
         c.net.heal()
         c.wait_whole(deadline=60)
         for node in c.nodes:
