@@ -117,7 +117,8 @@ void alert_rounds_clock(struct alert_thread *t)
 {
     mono_ms now = loop_now(t->loop);
     wall_ms at_zero;
-    if (node_cards_clock(t->cards, now, clock_wall_ms(), CLOCK_DIFFERS_MS, &at_zero)) {
+    if (node_cards_clock(t->cards, now, clock_wall_ms(), CLOCK_DIFFERS_MS, &at_zero) &&
+        node_clock_may_follow(at_zero + now.ms, clock_wall_ms(), clock_agreed_ms())) {
         t->clock_agreed = now;
         clock_agree(at_zero);
     } else if (now.ms - t->clock_agreed.ms > CLOCK_HOLDS_MS) {
