@@ -37,9 +37,9 @@ static struct tail_place log_end(void *arg)
     return ((struct remote_sending *)arg)->since;
 }
 
-static void need_log(void *arg, uint32_t segment)
+static void need_log(void *arg, const struct tail_place *v, size_t n)
 {
-    tsdb_need_log(((struct remote_sending *)arg)->o.db, segment);
+    tsdb_need_log(((struct remote_sending *)arg)->o.db, v, n);
 }
 
 struct visit {
@@ -173,7 +173,7 @@ bool remote_sending_start(const struct remote_sending_options *o, struct remote_
     r->stop_call = (struct loop_call){ .run = stop, .arg = r };
     const struct remote_sender_options sender = {
         .loop = r->loop, .fs = o->fs, .dir = buf_view(&r->dir), .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .registry = o->registry, .storage = tsdb_storage(o->db), .open_tail = open_tail, .log_end = log_end, .need_log = need_log, .families = families,
+        .registry = o->registry, .open_tail = open_tail, .log_end = log_end, .need_log = need_log, .families = families,
         .arg = r, .retain = retain, .release = release,
     };
     r->sender = remote_sender_new(&sender);

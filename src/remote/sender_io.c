@@ -45,15 +45,21 @@ static void gathered(void *arg)
         far_end_pump(s->far[i]);
 }
 
-/* The oldest segment that something unsent is in. */
 static void need_log(struct remote_sender *s)
 {
-    uint32_t oldest = UINT32_MAX;
+    struct tail_place *v = NULL;
+    size_t n = 0;
     for (size_t i = 0; i < s->far_count; i++) {
-        uint32_t needed = far_end_needs(s->far[i]);
-        oldest = needed < oldest ? needed : oldest;
+        const struct far_end *f = s->far[i];
+        v = mem_realloc_array(v, n + 2 * f->shards_count, sizeof *v);
+        for (size_t k = 0; k < f->shards_count; k++) {
+            const struct shard_progress p = shard_progress_of(f->shards[k]);
+            v[n++] = p.done.record;
+            v[n++] = p.doubt.record;
+        }
     }
-    s->o.need_log(s->o.arg, oldest);
+    s->o.need_log(s->o.arg, v, n);
+    mem_free(v);
 }
 
 static void look(void *arg)
@@ -203,6 +209,7 @@ void remote_sender_apply(struct remote_sender *s, const struct remote_write_conf
     mem_free(paths);
     s->far = far;
     s->far_count = n;
+    s->applied = true;
     atomic_store(&s->active, n > 0);
     need_log(s);
     if (n == 0)

@@ -24,11 +24,10 @@ struct remote_sender_options {
     struct str dir; /* for its files; made when there is an entry */
     struct str user_agent;
     struct metric_registry *registry;
-    struct storage *storage;
     /* The log from a place on; from NULL: from now on. */
     bool (*open_tail)(void *arg, const struct tail_place *from, struct tail **out, struct err *err);
     struct tail_place (*log_end)(void *arg);
-    void (*need_log)(void *arg, uint32_t segment); /* the log from this segment on is not sent yet; UINT32_MAX: nobody needs it */
+    void (*need_log)(void *arg, const struct tail_place *v, size_t n); /* where a new process would go on */
     void (*families)(void *arg, remote_family_visit *visit, void *visit_arg); /* what the targets say of their metrics */
     void *arg;
     void (*retain)(void *owner);

@@ -2,13 +2,14 @@
  * was remembered; what was committed before that is given as series and metadata only, so that references resolve.
  *
  * References here are those of the log (struct tail_series.ref), not those of appenders. A tail has one thread, any
- * number of tails may be open. When the log is cut (checkpoint) a tail goes on; series that are gone are told as such. */
+ * number of tails may be open. When the log is cut (checkpoint) a tail goes on; series that are gone are told as such.
+ * What was cut before it was read comes from the blocks; there a reference may be told again with other labels. */
 #ifndef TOCSIN_STORAGE_TAIL_H
 #define TOCSIN_STORAGE_TAIL_H
 
 #include "storage/storage.h"
 
-/* Between two records of the log. Good over restarts, for as long as the log holds it. */
+/* Between two records of the log. Good over restarts, for as long as the store keeps what follows it. */
 struct tail_place {
     uint32_t segment;
     uint64_t offset;
@@ -57,7 +58,7 @@ struct tail_batch {
     size_t metadata_count;
     uint32_t segment;      /* where it was read */
     struct tail_place at, next; /* the record, and what follows it; of series of a checkpoint both are where the log goes on */
-    bool skipped;          /* samples before this were removed before they were read: only the store has them */
+    bool skipped;          /* samples before this were removed or damaged before they were read */
     bool series_collected; /* the log was cut: series that were not told again since `collected_before` are gone */
     uint32_t collected_before;
 };
@@ -71,7 +72,8 @@ struct tail_ops {
     void (*close)(struct tail *t);
 };
 /* The next record, *got false when there is none now (ask again after the next commit): then out->next is the place where the log
- * ends. A batch may be empty: then a lot was read that has nothing to tell. */
+ * ends. A batch may be empty: then a lot was read that has nothing to tell. After an error the tail is closed; a new one may
+ * succeed at the same place. */
 static inline MUST_CHECK bool tail_next(struct tail *t, struct tail_batch *out, bool *got, struct err *err)
 {
     return t->ops->next(t, out, got, err);

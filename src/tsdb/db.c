@@ -384,6 +384,7 @@ static void destroy(struct tsdb *db)
     mem_free(db->blocks);
     give_lock(db);
     lock_deinit(&db->work);
+    mem_free(db->needs.v);
     lock_deinit(&db->blocks_lock);
     path_deinit(&db->dir);
     mem_free(db);
@@ -456,11 +457,6 @@ void tsdb_on_commit(struct tsdb *db, void (*committed)(void *arg, const struct t
 {
     db->head.committed = committed;
     db->head.committed_arg = arg;
-}
-
-void tsdb_need_log(struct tsdb *db, uint32_t segment)
-{
-    atomic_store(&db->head.log_needed, segment);
 }
 
 struct storage *tsdb_storage(struct tsdb *db)

@@ -1,7 +1,7 @@
 /* The store as its own files see it: head, blocks, and who may change them.
  *
  * Locks (rank): work (1) is held by whatever changes files: maintenance, deletion, cleaning, snapshots. blocks (8) guards
- * the list of blocks; it is held for copying pointers only. */
+ * the list of blocks and what tails need; it is held for copying only. */
 #ifndef TOCSIN_TSDB_DB_INT_H
 #define TOCSIN_TSDB_DB_INT_H
 
@@ -24,6 +24,12 @@ struct block_list { /* retained blocks, by mint */
     size_t n;
 };
 
+struct log_needs { /* tsdb_need_log() */
+    bool told;
+    struct tail_place *v;
+    size_t n;
+};
+
 struct tsdb {
     struct storage base;
     struct tsdb_options o;
@@ -34,6 +40,7 @@ struct tsdb {
     struct lock blocks_lock;
     struct block **blocks;
     size_t blocks_count;
+    struct log_needs needs;
     struct head head;
     struct rng rng;
     struct plan_ranges ranges;

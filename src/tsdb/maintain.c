@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "block/compact.h"
+#include "tsdb/unsent_int.h"
 
 static bool stopped(const _Atomic bool *stop)
 {
@@ -85,6 +86,15 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     }
     block_meta_deinit(&meta);
     return ok;
+}
+
+static void cut_log(struct tsdb *db, int64_t mint)
+{
+    struct log_cut cut;
+    struct err err = { 0 };
+    if (!head_plan_log_cut(&db->head, &cut, &err) || !unsent_before_cut(db, &cut, &err) || !head_truncate_log(&db->head, &cut, mint, &err))
+        log_error("Truncating the log failed", LOG_ERR(&err));
+    map64_deinit(&cut.keep);
 }
 
 /* ---- out of order ---- */
@@ -302,20 +312,19 @@ bool tsdb_wants_maintenance(struct tsdb *db)
 void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 {
     struct head *h = &db->head;
-    struct err err = { 0 };
     int64_t cut_to = INT64_MIN;
     if (db->o.read_only)
         return;
     lock_take(&db->work);
     write_waiting(db);
     head_watch_log(h);
+    unsent_sweep(db);
     finish_ooo(h);
     head_collect(h);
     while (!stopped(stop) && head_is_compactable(h) && cut_head(db, now, &cut_to))
         ;
     if (cut_to != INT64_MIN && !stopped(stop)) {
-        if (!head_truncate_log(h, cut_to, &err))
-            log_error("Truncating the log failed", LOG_ERR(&err));
+        cut_log(db, cut_to);
         tsdb_ooo_compact(db, now);
         finish_ooo(h);
     }

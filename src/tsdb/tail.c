@@ -4,12 +4,16 @@
  *     finished one.
  * T2  Before the place where the tail begins only series and metadata are given.
  * T3  When a checkpoint appears, its series are given again under its number, and then that what was not given again is
- *     gone. A tail that is so far behind that its segment was removed goes on at the first one there is.
+ *     gone.
+ * T4  For a segment that was removed its outline is read (unsent_int.h). If the segment was set aside as well, the outline only
+ *     tells the series, which no checkpoint may have any more.
+ * T5  What is damaged or missing is left out, to the end of its segment, and told as skipped. Other errors may pass, and are the caller's.
  *
- * Memory: one record. */
-#include "tsdb/db_int.h"
-
+ * Memory: one record, or one outline. */
+#include "base/log.h"
 #include "base/mem.h"
+#include "tsdb/outline_int.h"
+#include "tsdb/unsent_int.h"
 #include "tsdb/wal/checkpoint_int.h"
 #include "wire/snappy.h"
 
@@ -18,11 +22,14 @@
 struct tsdb_tail {
     struct tail base;
     struct tsdb *db;
-    struct path wal_dir, dir; /* dir: of the checkpoint being read */
+    struct path wal_dir, dir; /* dir: of the checkpoint or the kept segment being read */
     struct wal_reader reader;
     bool reading;         /* the reader is open */
     bool in_checkpoint;
-    bool collected;       /* the checkpoint's end is to be told */
+    uint64_t seen;        /* so much of the segment was written before the reader read ahead; UINT64_MAX: all of it */
+    struct outline_reader *outline; /* comes before the reader */
+    bool collected;       /* the end of a checkpoint or an outline is to be told */
+    uint32_t collected_before;
     bool has_checkpoint;
     uint32_t checkpoint;  /* the newest that was read */
     uint32_t segment;     /* next to read, or being read */
@@ -48,49 +55,65 @@ static void stop_reading(struct tsdb_tail *t)
     if (t->reading)
         wal_reader_close(&t->reader);
     t->reading = false;
+    t->seen = 0;
+    outline_reader_free(t->outline);
+    t->outline = NULL;
 }
 
-/* Looks for a checkpoint that was not read yet, and begins to read it. */
-static bool begin_checkpoint(struct tsdb_tail *t, bool *began, struct err *err)
+static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uint32_t last, uint64_t offset, struct err *err)
+{
+    t->reading = wal_reader_open(&t->reader, t->db->fs, dir, first, last, offset, err);
+    return t->reading;
+}
+
+static bool begin_checkpoint(struct tsdb_tail *t, uint32_t number, struct err *err)
 {
     struct wal_segments s = { 0 };
-    bool found;
-    uint32_t number = 0;
-    *began = false;
-    if (!checkpoint_last(t->db->fs, wal_dir(t), &found, &number, err))
-        return false;
-    if (!found || (t->has_checkpoint && number <= t->checkpoint))
-        return true;
     struct str dir = checkpoint_path(&t->dir, wal_dir(t), number);
-    bool ok = wal_segments_list(t->db->fs, dir, &s, err);
-    if (ok && s.n) {
-        stop_reading(t);
-        ok = wal_reader_open(&t->reader, t->db->fs, dir, s.v[0], s.v[s.n - 1], 0, err);
-        t->reading = t->in_checkpoint = *began = ok;
-    }
-    wal_segments_deinit(&s);
-    t->has_checkpoint = true;
+    t->has_checkpoint = t->in_checkpoint = true;
     t->checkpoint = number;
+    bool ok = wal_segments_list(t->db->fs, dir, &s, err) && (s.n == 0 || open_reader(t, dir, s.v[0], s.v[s.n - 1], 0, err));
+    t->in_checkpoint = !ok || t->reading;
+    wal_segments_deinit(&s);
     return ok;
 }
 
-static bool begin_segment(struct tsdb_tail *t, struct err *err)
+static bool begin_outline(struct tsdb_tail *t, struct err *err)
 {
-    struct wal_segments s = { 0 };
-    if (!wal_segments_list(t->db->fs, wal_dir(t), &s, err))
+    struct tsdb *db = t->db;
+    struct buf bytes = { 0 };
+    struct outline o;
+    bool ok = fs_read_file(db->fs, unsent_path(&t->dir, db, NAME_OUTLINES, t->segment), OUTLINE_BYTES_MAX, &bytes, err) &&
+              outline_decode(buf_view(&bytes), &o, err);
+    buf_deinit(&bytes);
+    if (!ok)
         return false;
-    if (s.n && t->segment < s.v[0]) {
-        t->skipped |= s.v[0] > t->start.segment;
-        t->segment = s.v[0];
+    bool kept = fs_exists(db->fs, unsent_path(&t->dir, db, NAME_KEPT_SEGMENTS, t->segment));
+    t->outline = outline_reader_new(&db->base, &o, t->segment, kept ? NULL : &t->start);
+    return !kept || open_reader(t, path_set(&t->dir, "%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), t->segment, t->segment, 0, err);
+}
+
+/* Opens what comes next, if there is anything in it. */
+static bool begin(struct tsdb_tail *t, struct err *err)
+{
+    struct log_start log;
+    if (!log_start_find(t->db, &log, err))
+        return false;
+    uint32_t wanted = log.segment < t->start.segment ? log.segment : t->start.segment;
+    if (t->segment < wanted) {
+        t->segment = wanted;
         t->offset = 0;
     }
-    wal_segments_deinit(&s);
-    struct err own = { 0 };
-    t->reading = wal_reader_open(&t->reader, t->db->fs, wal_dir(t), t->segment, t->segment, t->offset, &own);
-    if (t->reading || own.code == ERR_NOT_FOUND)
+    if (t->segment < log.segment)
+        return begin_outline(t, err);
+    if (log.has_checkpoint && (!t->has_checkpoint || log.checkpoint > t->checkpoint))
+        return begin_checkpoint(t, log.checkpoint, err);
+    if (open_reader(t, wal_dir(t), t->segment, t->segment, t->offset, err))
         return true;
-    *err = own;
-    return false;
+    if (err->code != ERR_NOT_FOUND)
+        return false;
+    *err = (struct err){ 0 };
+    return begin_outline(t, err); /* it was cut just now */
 }
 
 static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
@@ -160,8 +183,10 @@ static bool next_record(struct tsdb_tail *t, bool all, bool *got, bool *ended, s
     bool live = !t->in_checkpoint && t->segment == live_segment;
     if (live && t->reader.offset >= written)
         return true;
-    if (live)
+    if (t->reader.offset >= t->seen) {
         wal_reader_refresh(&t->reader);
+        t->seen = live ? written : UINT64_MAX;
+    }
     if (!wal_reader_next_packed(&t->reader, &bytes, got, err))
         return false;
     t->record.n = 0;
@@ -178,6 +203,7 @@ static void advance(struct tsdb_tail *t)
     if (t->in_checkpoint) {
         t->in_checkpoint = false;
         t->collected = true;
+        t->collected_before = t->checkpoint;
     } else {
         t->segment++;
         t->offset = 0;
@@ -190,59 +216,96 @@ static struct tail_place place_now(const struct tsdb_tail *t)
     return (struct tail_place){ t->segment, t->offset };
 }
 
+/* T5. False: it is in the segment that is being written, where reading goes on with what comes from now on. */
+static bool leave_out(struct tsdb_tail *t, const struct err *why)
+{
+    const struct tail_place end = tsdb_tail_end(t->db);
+    if (why->code == ERR_CORRUPT)
+        log_warn("A damaged part of the log is not sent", LOG_ERR(why));
+    t->skipped |= !t->in_checkpoint && t->segment >= t->start.segment;
+    if (t->in_checkpoint || t->segment < end.segment) {
+        advance(t);
+        t->collected = false; /* series that were not told again may well be there */
+        return true;
+    }
+    stop_reading(t);
+    t->offset = end.offset;
+    return false;
+}
+
+enum step { STEP_FAILED, STEP_AGAIN, STEP_BATCH, STEP_END };
+
+static enum step step_in_outline(struct tsdb_tail *t, struct tail_batch *out, struct err *err)
+{
+    bool got;
+    if (!outline_reader_next(t->outline, out, &got, err))
+        return STEP_FAILED;
+    if (got)
+        return STEP_BATCH;
+    outline_reader_free(t->outline);
+    t->outline = NULL;
+    t->collected = true;
+    t->collected_before = t->segment;
+    if (!t->reading)
+        advance(t);
+    return STEP_AGAIN;
+}
+
+static enum step step_in_log(struct tsdb_tail *t, struct tail_batch *out, struct err *err)
+{
+    bool got, ended, all = !t->in_checkpoint && tail_place_cmp(out->at, t->start) >= 0;
+    if (!next_record(t, all, &got, &ended, err))
+        return STEP_FAILED;
+    if (ended)
+        advance(t);
+    if (!got)
+        return ended ? STEP_AGAIN : STEP_END;
+    if (t->in_checkpoint)
+        out->segment = t->checkpoint;
+    else
+        t->offset = t->reader.record_end;
+    out->next = place_now(t);
+    fill(t, all, out);
+    return is_empty(out) ? STEP_AGAIN : STEP_BATCH;
+}
+
+static enum step step(struct tsdb_tail *t, struct tail_batch *out, struct err *err)
+{
+    *out = (struct tail_batch){ .segment = t->segment, .at = place_now(t), .next = place_now(t) };
+    if (t->collected) {
+        t->collected = false;
+        out->series_collected = true;
+        out->collected_before = t->collected_before;
+        return STEP_BATCH;
+    }
+    if (t->outline)
+        return step_in_outline(t, out, err);
+    if (t->reading)
+        return step_in_log(t, out, err);
+    return begin(t, err) ? STEP_AGAIN : STEP_FAILED;
+}
+
 static bool tsdb_tail_next(struct tail *base, struct tail_batch *out, bool *got, struct err *err)
 {
     struct tsdb_tail *t = tail_of(base);
-    *got = false;
-    for (unsigned idle = 0;; idle++) {
-        bool began, record, ended;
-        *out = (struct tail_batch){ .segment = t->segment, .at = place_now(t), .next = place_now(t) };
-        if (t->collected) {
-            t->collected = false;
-            out->series_collected = true;
-            out->collected_before = t->checkpoint;
-            *got = true;
-            return true;
-        }
-        if (!t->reading) {
-            if (!begin_checkpoint(t, &began, err) || (!began && !begin_segment(t, err)))
-                return false;
-            if (!t->reading)
-                return true; /* the segment is not there yet */
-        }
-        out->at = (struct tail_place){ t->segment, t->in_checkpoint ? t->offset : t->reader.offset };
-        bool all = !t->in_checkpoint && tail_place_cmp(out->at, t->start) >= 0;
-        if (!next_record(t, all, &record, &ended, err))
-            return false;
-        if (!record) {
-            if (!ended)
-                return true;
-            advance(t);
-            continue;
-        }
-        out->segment = t->in_checkpoint ? t->checkpoint : t->segment;
-        if (!t->in_checkpoint)
-            t->offset = t->reader.record_end;
-        out->next = place_now(t);
-        fill(t, all, out);
-        if (!is_empty(out) || idle >= IDLE_RECORDS) {
-            out->skipped = all && t->skipped;
-            t->skipped = t->skipped && !all;
-            *got = true;
-            return true;
+    enum step last = STEP_AGAIN;
+    for (unsigned idle = 0; last == STEP_AGAIN && idle < IDLE_RECORDS; idle++) {
+        last = step(t, out, err);
+        if (last == STEP_FAILED && (err->code == ERR_CORRUPT || err->code == ERR_NOT_FOUND)) {
+            last = leave_out(t, err) ? STEP_AGAIN : STEP_END;
+            *err = (struct err){ 0 };
         }
     }
+    *got = last == STEP_AGAIN || last == STEP_BATCH;
+    out->skipped = *got && t->skipped;
+    t->skipped = t->skipped && !*got;
+    return last != STEP_FAILED;
 }
 
 static uint64_t tsdb_tail_behind(struct tail *base)
 {
     struct tsdb_tail *t = tail_of(base);
-    uint32_t live_segment;
-    uint64_t written;
-    wal_written(&t->db->head.wal, &live_segment, &written);
-    if (t->segment == live_segment)
-        return written > t->offset ? written - t->offset : 0;
-    return written + (uint64_t)(live_segment - t->segment) * t->db->head.wal.segment_bytes;
+    return unsent_bytes(t->db, place_now(t));
 }
 
 static void tsdb_tail_close(struct tail *base)
@@ -272,7 +335,6 @@ struct tail_place tsdb_tail_end(struct tsdb *db)
 
 bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out, struct err *err)
 {
-    struct wal_segments s = { 0 };
     if (!db->head.has_wal)
         return err_set(err, ERR_UNAVAILABLE, "the store has no log");
     struct tsdb_tail *t = MEM_NEW(struct tsdb_tail);
@@ -281,14 +343,6 @@ bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail 
     arena_init(&t->arena, ARENA_NO_LIMIT);
     path_set(&t->wal_dir, "%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)));
     t->start = from ? *from : tsdb_tail_end(db);
-    bool ok = wal_segments_list(db->fs, wal_dir(t), &s, err);
-    if (ok) {
-        t->segment = s.n ? s.v[0] : t->start.segment;
-        t->skipped = t->segment > t->start.segment;
-        *out = &t->base;
-    } else {
-        tsdb_tail_close(&t->base);
-    }
-    wal_segments_deinit(&s);
-    return ok;
+    *out = &t->base;
+    return true;
 }

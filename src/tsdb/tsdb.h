@@ -42,7 +42,7 @@ struct tsdb_options {
     bool read_only;             /* nothing on disk changes; no appender, no maintenance */
     enum tsdb_compression compression;
     uint64_t wal_segment_bytes; /* 0: 128 MiB */
-    uint64_t log_max_bytes;     /* so much of the log is kept for tails that need it (tsdb_need_log); 0: none, beyond what the head needs */
+    uint64_t log_max_bytes;     /* so much of the log is kept for tails that need it (tsdb_need_log); 0: nothing is kept for them */
     uint64_t stalled_max_bytes; /* of log and chunks in memory while the disk is full; 0: 256 MiB each */
     unsigned replay_threads;    /* that help at opening; 0: none */
     struct storage_opening *replay; /* written while it opens; NULL: nobody looks */
@@ -74,8 +74,9 @@ void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r);
 /* The log from a place on (storage/tail.h); NULL: from now on. */
 MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_place *from, struct tail **out, struct err *err);
 struct tail_place tsdb_tail_end(struct tsdb *db); /* now */
-/* Tails need the log from this segment on; at first all of it; UINT32_MAX: none. Any thread. */
-void tsdb_need_log(struct tsdb *db, uint32_t segment);
+/* The places at which tails may be opened again. What follows them is kept: in the log, and beyond log_max_bytes in the blocks. Until
+ * the first call a log that has such a bound is not cut. Any thread. */
+void tsdb_need_log(struct tsdb *db, const struct tail_place *v, size_t n);
 
 /* Who is told of commits: after each, on the thread that committed. Quick, never blocking. One; before anybody writes. */
 struct tsdb_commit {

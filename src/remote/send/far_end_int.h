@@ -1,7 +1,7 @@
 /* One entry of remote_write.
  *
  * FE1  Samples of a series are always on the same shard, and a shard has one request under way: so they arrive in order.
- * FE2  The number of shards changes only when nothing is on its way.
+ * FE2  The number of shards changes only when nothing is on its way, and reading is past what an earlier process had sent.
  * FE3  A shard's place is that of its oldest item that was not taken yet; without one it is where reading goes on.
  * FE4  A request is sent by the configuration of its shard, which takes a new one between two attempts.
  *
@@ -25,6 +25,7 @@ struct remote_sender {
     struct sender_stats stats;
     struct far_end **far;
     size_t far_count;
+    bool applied; /* a configuration was: files of entries are this process's own */
     struct moving_rate in;
     struct loop_timer look, gather;
     struct loop_call wake;
@@ -96,7 +97,6 @@ void far_end_free(struct far_end *f);
 void far_end_pump(struct far_end *f); /* there may be something to read */
 void far_end_look(struct far_end *f); /* every SHARDING_LOOK_MS */
 void far_end_flush(struct far_end *f);
-uint32_t far_end_needs(const struct far_end *f); /* the segment of the oldest thing that was not taken */
 bool far_end_is_through(const struct far_end *f);
 
 /* ---- shard_io.c ---- */
@@ -111,7 +111,7 @@ struct shard *shard_of(const struct far_end *f, const struct out_series *s);
 /* The batch that the item at `place` goes to; NULL: the shard is full. */
 struct out_batch *shard_room(struct shard *s, struct item_place place);
 struct item_place far_end_place(const struct far_end *f); /* where reading goes on */
-struct item_place shard_place(const struct shard *s);       /* of the oldest thing that was not taken */
+struct shard_progress shard_progress_of(const struct shard *s);
 void far_end_save(struct far_end *f);       /* the whole file */
 void far_end_note(const struct far_end *f); /* all places, into the file that is there */
 void far_end_count(struct far_end *f, enum out_kind kind, int64_t pending); /* more or fewer that wait */

@@ -148,12 +148,12 @@ static bool take_record(struct far_end *f)
 
 /* ---- the log ---- */
 
-/* What cannot be read is left out: the rest of its segment. */
+/* Such as too many open files: it may pass. */
 static void tail_failed(struct far_end *f, const struct err *err)
 {
-    log_error("Remote write cannot read the log, and goes on at its next segment", LOG_STR("remote_name", f->name), LOG_ERR(err));
-    f->place = (struct tail_place){ f->place.segment + 1, 0 };
-    tail_close(f->tail);
+    log_error("Remote write cannot read the log, and tries again", LOG_STR("remote_name", f->name), LOG_ERR(err));
+    if (f->tail)
+        tail_close(f->tail);
     f->tail = NULL;
     loop_timer_in(f->sender->o.loop, &f->more, TAIL_AGAIN_MS);
 }
@@ -166,7 +166,8 @@ static bool next_record(struct far_end *f)
         tail_failed(f, &err);
         return false;
     }
-    f->place = f->record.next;
+    if (tail_place_cmp(f->record.next, f->place) > 0) /* a new tail begins further back, with series only */
+        f->place = f->record.next;
     f->item = 0;
     f->has_record = got;
     if (got && f->record.skipped)
@@ -254,7 +255,7 @@ void far_end_look(struct far_end *f)
     if (wanted >= 0)
         gauge_set(f->stats.gauges[FAR_SHARDS_WANTED], wanted);
     bool works = mono_before(now, mono_add(f->sent_at, SHARDING_LOOK_MS)) && !mono_before(now, f->no_resharding_until);
-    if (works && n != f->shards_count && f->shards_next == f->shards_count) {
+    if (works && !f->resuming && n != f->shards_count && f->shards_next == f->shards_count) {
         log_info("Remote storage resharding", LOG_STR("remote_name", f->name), LOG_INT("from", f->shards_count), LOG_INT("to", n));
         f->shards_next = n;
     }
@@ -284,11 +285,22 @@ static struct str redacted(struct str url)
     return out;
 }
 
+/* The log was removed, or cut short by a repair: what is written from now on is new, whatever its place. */
+static void limit_place(struct item_place *p, struct tail_place end)
+{
+    if (tail_place_cmp(p->record, end) >= 0)
+        *p = (struct item_place){ end, 0 };
+}
+
 /* Where to begin: at the oldest thing that a shard had not sent. */
 static void begin(struct far_end *f, struct progress *before)
 {
     size_t n = (size_t)f->config->queue.min_shards;
     f->place = f->sender->o.log_end(f->sender->o.arg);
+    for (size_t i = 0; !f->sender->applied && i < before->shards; i++) {
+        limit_place(&before->v[i].done, f->place);
+        limit_place(&before->v[i].doubt, f->place);
+    }
     if (before->shards) {
         n = before->shards;
         f->place = before->v[0].done.record;
@@ -377,16 +389,6 @@ void far_end_flush(struct far_end *f)
 {
     f->flushing = true;
     far_end_pump(f);
-}
-
-uint32_t far_end_needs(const struct far_end *f)
-{
-    uint32_t oldest = far_end_place(f).record.segment;
-    for (size_t i = 0; i < f->shards_count; i++) {
-        uint32_t own = shard_place(f->shards[i]).record.segment;
-        oldest = own < oldest ? own : oldest;
-    }
-    return oldest;
 }
 
 bool far_end_is_through(const struct far_end *f)

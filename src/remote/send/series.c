@@ -1,6 +1,7 @@
 /* SE1  A reference that relabeling dropped stands in the table as its segment and a low bit: it costs a slot and no memory.
  * SE2  A series is freed only when no item names it; one that the log dropped meanwhile goes with a later cut.
- * SE3  `follower` and `last` name series of the table: before some of them go, all are forgotten. */
+ * SE3  `follower` and `last` name series of the table: before some of them go, all are forgotten.
+ * SE4  A series whose reference is given to another one stays under a key that no log has, until it is collected. */
 #include "remote/send/series_int.h"
 
 #include "base/mem.h"
@@ -123,11 +124,16 @@ void series_table_deinit(struct series_table *t)
 void series_table_put(struct series_table *t, const struct tail_series *told, uint32_t segment)
 {
     void *known = map64_get(&t->by_ref, told->ref);
-    if (known && !is_mark(known)) {
-        ((struct out_series *)known)->segment = segment;
+    struct out_series *s = is_mark(known) ? NULL : known;
+    if (s && s->hash == labels_fingerprint(told->labels)) {
+        s->segment = segment;
         return;
     }
-    struct out_series *s = known ? NULL : out_series_new(t, told->labels);
+    if (s) { /* SE4 */
+        s->ref = ~(uint64_t)(uintptr_t)s;
+        map64_put(&t->by_ref, s->ref, s);
+    }
+    s = out_series_new(t, told->labels);
     if (s) {
         s->segment = segment;
         s->ref = told->ref;

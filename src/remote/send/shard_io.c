@@ -22,7 +22,7 @@ static size_t most_per_send(const struct far_end *f)
 /* What was on its way when an earlier process ended is sent again as the same request. */
 static bool is_boundary(const struct shard *s, const struct out_batch *b, struct item_place place)
 {
-    return s->to->resuming && item_place_cmp(b->first, s->doubt) < 0 && item_place_cmp(place, s->doubt) >= 0;
+    return item_place_cmp(b->first, s->doubt) < 0 && item_place_cmp(place, s->doubt) >= 0;
 }
 
 struct out_batch *shard_room(struct shard *s, struct item_place place)
@@ -61,22 +61,19 @@ static bool is_due(const struct shard *s)
 
 /* ---- places ---- */
 
-struct item_place shard_place(const struct shard *s)
+/* What an earlier process left in doubt stays so until it is answered. */
+struct shard_progress shard_progress_of(const struct shard *s)
 {
     struct item_place done = s->sending ? s->sending->first : s->first ? s->first->first : far_end_place(s->to);
-    return s->to->resuming && item_place_cmp(done, s->resume) < 0 ? s->resume : done;
-}
-
-static struct shard_progress progress_of(const struct shard *s)
-{
-    struct item_place done = shard_place(s);
-    return (struct shard_progress){ done, s->sending ? s->sending->end : done, s->newest_t };
+    done = item_place_cmp(done, s->resume) < 0 ? s->resume : done;
+    struct item_place doubt = s->sending ? s->sending->end : done;
+    return (struct shard_progress){ done, item_place_cmp(doubt, s->doubt) < 0 ? s->doubt : doubt, s->newest_t };
 }
 
 static void note(const struct shard *s)
 {
     struct err err = { 0 };
-    const struct shard_progress p = progress_of(s);
+    const struct shard_progress p = shard_progress_of(s);
     if (!progress_note(&s->to->file, s->number, &p, &err))
         log_error("How far remote write has come cannot be kept", LOG_STR("remote_name", s->to->name), LOG_ERR(&err));
 }
@@ -92,7 +89,7 @@ void far_end_save(struct far_end *f)
     struct err err = { 0 };
     struct progress p = { f->shards_count, mem_alloc_array(f->shards_count, sizeof *p.v) };
     for (size_t i = 0; i < f->shards_count; i++)
-        p.v[i] = progress_of(f->shards[i]);
+        p.v[i] = shard_progress_of(f->shards[i]);
     if (!progress_save(&f->file, &p, &err))
         log_error("How far remote write has come cannot be kept", LOG_STR("remote_name", f->name), LOG_ERR(&err));
     progress_deinit(&p);

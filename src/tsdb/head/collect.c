@@ -270,13 +270,14 @@ void head_collect(struct head *h)
 struct keep {
     struct head *h;
     struct map64 live; /* refs of series in the head */
+    const struct map64 *unsent;
     int64_t mint;
 };
 
 static bool keep_series(void *arg, uint64_t ref)
 {
     const struct keep *k = arg;
-    if (map64_get(&k->live, ref))
+    if (map64_get(&k->live, ref) || map64_get(k->unsent, ref))
         return true;
     void *until = map64_get(&k->h->kept_refs, ref);
     return until && pointer_as_time(until) >= k->mint;
@@ -309,21 +310,12 @@ static void live_refs(struct head *h, struct map64 *out)
     }
 }
 
-/* The last segment that goes into the checkpoint: of those that are finished two thirds, but none that a tail still needs. *held: then series
- * that only the rest of the log speaks of are kept, however old. */
-static int64_t last_to_go(const struct head *h, int64_t first, int64_t last, bool *held)
-{
-    int64_t upto = first + (last - first) * 2 / 3, needed = atomic_load(&h->log_needed);
-    *held = needed <= upto && (uint64_t)(last - (needed > first ? needed : first) + 1) * h->wal.segment_bytes <= h->o.log_max_bytes;
-    return *held ? needed - 1 : upto;
-}
-
 /* Segments plan->first .. upto become a checkpoint, without what is before plan->mint. */
-static bool move_to_checkpoint(struct head *h, struct checkpoint_plan plan, int64_t keep_from, struct err *err)
+static bool move_to_checkpoint(struct head *h, struct checkpoint_plan plan, const struct map64 *unsent, struct err *err)
 {
     struct stopwatch w = stopwatch_start();
     struct str dir = buf_view(&h->wal.dir.text);
-    struct keep k = { .h = h, .mint = keep_from };
+    struct keep k = { .h = h, .unsent = unsent, .mint = plan.mint };
     live_refs(h, &k.live);
     counter_add(&h->stats.checkpoints, 1);
     struct wal_times times;
@@ -353,21 +345,23 @@ static bool move_to_checkpoint(struct head *h, struct checkpoint_plan plan, int6
     return ok;
 }
 
-bool head_truncate_log(struct head *h, int64_t mint, struct err *err)
+bool head_plan_log_cut(struct head *h, struct log_cut *cut, struct err *err)
 {
     struct wal_segments s = { 0 };
+    *cut = (struct log_cut){ 0 };
     if (!h->has_wal || !wal_segments_list(h->fs, buf_view(&h->wal.dir.text), &s, err))
         return !h->has_wal;
     int64_t first = s.n ? s.v[0] : 0, last = s.n ? (int64_t)s.v[s.n - 1] - 1 : -1;
     wal_segments_deinit(&s);
-    if (!wal_cut(&h->wal, err))
-        return false;
-    if (last < 0)
-        return true;
-    bool held;
-    int64_t upto = last_to_go(h, first, last, &held);
-    const struct checkpoint_plan plan = { .first = (uint32_t)first, .upto = (uint32_t)upto, .mint = mint };
-    return upto <= first || move_to_checkpoint(h, plan, held ? INT64_MIN : mint, err);
+    cut->first = first;
+    cut->upto = first + (last - first) * 2 / 3; /* of those that are finished */
+    return wal_cut(&h->wal, err);
+}
+
+bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, struct err *err)
+{
+    const struct checkpoint_plan plan = { .first = (uint32_t)cut->first, .upto = (uint32_t)cut->upto, .mint = mint };
+    return log_cut_is_empty(cut) || move_to_checkpoint(h, plan, &cut->keep, err);
 }
 
 bool head_renew_log(struct head *h, uint32_t upto, struct err *err)
@@ -375,5 +369,5 @@ bool head_renew_log(struct head *h, uint32_t upto, struct err *err)
     int64_t mint = time_load(&h->min_valid);
     uint32_t current = atomic_load_explicit(&h->wal.current_segment, memory_order_relaxed);
     return fs_mkdir_all(h->fs, buf_view(&h->wal.dir.text), err) && (upto < current || wal_cut(&h->wal, err)) &&
-           move_to_checkpoint(h, (struct checkpoint_plan){ .upto = upto, .mint = mint, .all_from_memory = true }, mint, err);
+           move_to_checkpoint(h, (struct checkpoint_plan){ .upto = upto, .mint = mint, .all_from_memory = true }, &(struct map64){ 0 }, err);
 }

@@ -172,7 +172,6 @@ struct head {
     uint64_t ooo_drop_epoch;
     struct map64 kept_refs;             /* ref -> time until which its series record is kept in checkpoints, + 1 */
     struct head_stats stats;
-    _Atomic uint32_t log_needed;        /* tsdb_need_log() */
     void (*committed)(void *arg, const struct tsdb_commit *c); /* NULL: nobody listens */
     void *committed_arg;
 };
@@ -344,7 +343,16 @@ void head_truncate(struct head *h, int64_t mint);
 void head_collect(struct head *h);
 /* Checkpoints keep the series records of a reference until what it had by now has left the log. */
 void head_keep_ref(struct head *h, uint64_t ref);
-MUST_CHECK bool head_truncate_log(struct head *h, int64_t mint, struct err *err);
+struct log_cut {
+    int64_t first, upto; /* the segments that go */
+    struct map64 keep;   /* references of series that stay although the head has dropped them */
+};
+static inline bool log_cut_is_empty(const struct log_cut *cut)
+{
+    return cut->upto <= cut->first;
+}
+MUST_CHECK bool head_plan_log_cut(struct head *h, struct log_cut *cut, struct err *err); /* begins a new segment */
+MUST_CHECK bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, struct err *err);
 /* Segments up to that one cannot be relied upon: a checkpoint from memory takes their place. */
 MUST_CHECK bool head_renew_log(struct head *h, uint32_t upto, struct err *err);
 
