@@ -58,11 +58,9 @@ static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now, 
     struct ha_tracking *h = arg;
     struct buf news = { 0 };
     struct str elected = STR_EMPTY;
-    bool is_new = false;
     lock_take(&h->lock);
-    enum ha_verdict verdict = ha_tracker_ask(h->tracker, cluster, replica, now, &elected, &is_new, &news);
+    enum ha_verdict verdict = ha_tracker_ask(h->tracker, cluster, replica, now, &elected, &news);
     h->changed = h->changed || news.n;
-    why->is_new = is_new;
     if (verdict == HA_REFUSE)
         err_set(&why->text, ERR_CONFLICT, "replicas did not match, rejecting sample: replica=%.*s, elected=%.*s", STR_ARG(replica),
                 STR_ARG(elected));

@@ -94,14 +94,13 @@ static void elect(struct election *e, struct str replica, wall_ms since, wall_ms
 }
 
 enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms now, struct str *elected,
-                               bool *newly, struct buf *news)
+                               struct buf *news)
 {
     struct election *e = map_get(&t->clusters, cluster);
     bool is_new = !e;
     if (cluster.n > NAME_BYTES_MAX || replica.n > NAME_BYTES_MAX || (is_new && !(e = election_new(t, cluster, now))))
         return HA_TOO_MANY;
     bool same = !is_new && str_eq(buf_view(&e->replica), replica);
-    *newly = !same;
     *elected = buf_view(&e->replica);
     if (same && now - e->seen < t->c.update_ms)
         return HA_TAKE;

@@ -19,9 +19,9 @@ struct ha_tracker *ha_tracker_new(const struct ha_tracker_config *c);
 void ha_tracker_free(struct ha_tracker *t);
 
 enum ha_verdict { HA_TAKE, HA_REFUSE, HA_TOO_MANY };
-/* A replica pushes. *elected: who is, valid until the next call; *is_new: it is, since now. What peers should be told is appended to `news`. */
+/* A replica pushes. *elected: who is, valid until the next call. What peers should be told is appended to `news`. */
 enum ha_verdict ha_tracker_ask(struct ha_tracker *t, struct str cluster, struct str replica, wall_ms now, struct str *elected,
-                               bool *is_new, struct buf *news);
+                               struct buf *news);
 
 /* All elections as bytes, for peers and for a file. */
 void ha_tracker_write(const struct ha_tracker *t, struct buf *out);

@@ -14,12 +14,14 @@
 #include "storage/storage.h"
 
 #define REMOTE_WRITE_BYTES_MAX ((size_t)32 << 20) /* decompressed; upstream's */
-#define REMOTE_VALUES_MAX      2000000            /* samples and histograms of one request: more than fit, if each says anything */
 #define REMOTE_LABELS_MAX      1024               /* of one series */
+#define REMOTE_LABEL_BYTES_MAX ((size_t)1 << 20)  /* their names and values together */
+/* Two bytes can be a histogram, and one long text can be named by every series. So what a request stands for is bounded too: its texts as
+ * often as they are read, and a fixed size for each series, sample and the like. That is a million series of a sample each. */
+#define REMOTE_EXPANDED_BYTES_MAX ((size_t)256 << 20)
 
 struct write_verdict {
-    bool is_new; /* this replica is elected since now */
-    int status;  /* of a refusal; 202: it is taken, but not kept, so that the sender goes on */
+    int status; /* of a refusal; 202: it is taken, but not kept, so that the sender goes on */
     struct err text;
 };
 struct receiver;
@@ -48,6 +50,9 @@ struct write_answer {
 };
 void receiver_write(struct receiver *r, enum write_version version, struct arena *a, struct str message, wall_ms now,
                     struct write_answer *out);
+/* An empty buffer to unpack a request into, with the memory of an earlier one: fresh pages cost more than the unpacking. */
+struct buf receiver_lend(struct receiver *r);
+void receiver_take_back(struct receiver *r, struct buf *b);
 
 /* OTLP metrics, an ExportMetricsServiceRequest, become series as `otlp` of the configuration says; all or nothing. */
 struct otlp_settings {

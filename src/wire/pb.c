@@ -21,11 +21,27 @@ static bool fail(struct pb_reader *r)
     return false;
 }
 
+/* Numbers of up to 63 bits without a call. */
+static inline bool take_number(struct str *s, uint64_t *v)
+{
+    const uint8_t *p = (const uint8_t *)s->p;
+    uint64_t sum = 0;
+    for (size_t i = 0, n = s->n; i < n && i < VARINT_BYTES_MAX - 1; i++) {
+        sum |= (uint64_t)(p[i] & 0x7f) << (7 * i);
+        if (p[i] < 0x80) {
+            *s = str_of(s->p + i + 1, n - i - 1);
+            *v = sum;
+            return true;
+        }
+    }
+    return uvarint_take(s, v);
+}
+
 /* Tag and value; for a group only its tag. */
 static bool read_field(struct pb_reader *r, struct pb_field *f)
 {
     uint64_t tag, length;
-    if (!uvarint_take(&r->rest, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_MAX)
+    if (!take_number(&r->rest, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_MAX)
         return fail(r);
     f->number = (uint32_t)(tag >> 3);
     f->type = (enum pb_type)(tag & 7);
@@ -33,7 +49,7 @@ static bool read_field(struct pb_reader *r, struct pb_field *f)
     f->bytes = STR_EMPTY;
     switch ((unsigned)(tag & 7)) {
     case PB_VARINT:
-        return uvarint_take(&r->rest, &f->value) || fail(r);
+        return take_number(&r->rest, &f->value) || fail(r);
     case PB_I64:
         if (r->rest.n < 8)
             return fail(r);
@@ -47,7 +63,7 @@ static bool read_field(struct pb_reader *r, struct pb_field *f)
         r->rest = str_from(r->rest, 4);
         return true;
     case PB_LEN:
-        if (!uvarint_take(&r->rest, &length) || length > r->rest.n)
+        if (!take_number(&r->rest, &length) || length > r->rest.n)
             return fail(r);
         f->bytes = str_of(r->rest.p, (size_t)length);
         r->rest = str_from(r->rest, (size_t)length);

@@ -13,9 +13,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf news = { 0 };
     struct err err = { 0 };
     struct str elected;
-    bool is_new;
     (void)!ha_tracker_merge(t, str_of((const char *)data, size), 1000000, &err);
-    (void)ha_tracker_ask(t, STR("c"), STR("a"), 1000000, &elected, &is_new, &news);
+    (void)ha_tracker_ask(t, STR("c"), STR("a"), 1000000, &elected, &news);
     ha_tracker_write(t, &news);
     buf_deinit(&news);
     ha_tracker_free(t);

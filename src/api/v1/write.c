@@ -68,7 +68,7 @@ static void tell_written(struct api_call *c, const struct write_answer *answer)
 
 static void work(struct api_call *c, enum write_version version)
 {
-    struct buf message = { 0 };
+    struct buf message = receiver_lend(c->v1->receiver);
     struct err err = { 0 };
     struct write_answer answer = { .status = 400 };
     bool unpacked = snappy_decode(c->req->body, REMOTE_WRITE_BYTES_MAX, &message, &err);
@@ -76,7 +76,7 @@ static void work(struct api_call *c, enum write_version version)
         receiver_write(c->v1->receiver, version, c->req->arena, buf_view(&message), wire_time_to_ms(c->now), &answer);
     else
         answer.text = arena_str(c->req->arena, err_text(&err));
-    buf_deinit(&message);
+    receiver_take_back(c->v1->receiver, &message);
     if (unpacked && version == WRITE_V2)
         tell_written(c, &answer);
     if (answer.status == 204)

@@ -266,6 +266,7 @@ static struct series_set *finish(struct arena *a, struct series **v, size_t n)
 struct list {
     struct series **v;
     size_t n, capacity;
+    struct answer_series *frame; /* the last of the last series */
 };
 
 static bool add(struct arena *a, struct list *l, struct str message, bool chunks, const struct read_ask *q)
@@ -276,9 +277,8 @@ static bool add(struct arena *a, struct list *l, struct str message, bool chunks
         return false;
     struct answer_series *last = l->n ? container_of(l->v[l->n - 1], struct answer_series, base) : NULL;
     if (chunks && last && labels_eq(last->base.labels, s->base.labels)) {
-        while (last->more)
-            last = last->more;
-        last->more = s;
+        l->frame->more = s;
+        l->frame = s;
         return true;
     }
     if (l->n == l->capacity) {
@@ -286,6 +286,7 @@ static bool add(struct arena *a, struct list *l, struct str message, bool chunks
         l->v = mem_realloc_array(l->v, l->capacity, sizeof *l->v);
     }
     l->v[l->n++] = &s->base;
+    l->frame = s;
     return true;
 }
 

@@ -6,16 +6,23 @@
 
 enum { SAMPLES = 0, STREAMED_XOR_CHUNKS = 1 };
 
+/* Of a request. Readers ask for one selector at a time, or a few. */
+enum { QUERIES_MAX = 100, MATCHERS_MAX = 256 };
+
 static bool damaged(struct err *err)
 {
     return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
 }
 
-static bool read_query(struct arena *a, struct str message, struct read_query *q, struct err *err)
+static bool read_query(struct arena *a, struct str message, size_t *matchers, struct read_query *q, struct err *err)
 {
     struct pb_reader pb;
     struct pb_field f;
-    *q = (struct read_query){ .matchers.v = arena_alloc_array(a, pb_count(message, 3), sizeof *q->matchers.v) };
+    size_t n = pb_count(message, 3);
+    *matchers += n;
+    if (*matchers > MATCHERS_MAX)
+        return err_set(err, ERR_LIMIT, "more than %d matchers in one request", MATCHERS_MAX);
+    *q = (struct read_query){ .matchers.v = arena_alloc_array(a, n, sizeof *q->matchers.v) };
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_VARINT)
@@ -51,11 +58,15 @@ bool read_request_parse(struct arena *a, struct str message, struct read_request
     struct pb_reader pb;
     struct pb_field f;
     bool named = false, known = false, ok = true;
-    *out = (struct read_request){ .queries = arena_alloc_array(a, pb_count(message, 1), sizeof *out->queries) };
+    size_t queries = pb_count(message, 1), matchers = 0;
+    *out = (struct read_request){ 0 };
+    if (queries > QUERIES_MAX)
+        return err_set(err, ERR_LIMIT, "more than %d queries in one request", QUERIES_MAX);
+    out->queries = arena_alloc_array(a, queries, sizeof *out->queries);
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
         if (f.number == 1 && f.type == PB_LEN)
-            ok = read_query(a, f.bytes, &out->queries[out->n++], err);
+            ok = read_query(a, f.bytes, &matchers, &out->queries[out->n++], err);
         else if (f.number == 2)
             take_kinds(out, &f, &named, &known);
     }

@@ -11,7 +11,7 @@
 bool in_batch_begin(struct in_batch *in, struct storage *st, wall_ms now, bool partial, struct arena *a, struct write_answer *out)
 {
     struct err err = { 0 };
-    *in = (struct in_batch){ .latest = now + FUTURE_MS, .partial = partial };
+    *in = (struct in_batch){ .latest = now + FUTURE_MS, .partial = partial, .room = REMOTE_EXPANDED_BYTES_MAX };
     *out = (struct write_answer){ 0 };
     if (!storage_appender(st, NULL, &in->appender, &err)) {
         out->status = err.code == ERR_UNAVAILABLE ? 503 : 500;
@@ -35,12 +35,15 @@ void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out
         out->written[i] = in->written[i];
     out->text = arena_str(a, buf_view(&in->problems));
     buf_deinit(&in->problems);
+    buf_deinit(&in->shown);
     arena_deinit(&in->scratch);
 }
 
 bool in_batch_problem(struct in_batch *in, int status, const char *fmt, ...)
 {
     va_list ap;
+    if (!in_batch_spend(in, status < 500 ? COST_PROBLEM : 0))
+        return false;
     if (status > in->status)
         in->status = status;
     if (in->problems.n < PROBLEMS_BYTES_MAX) {
@@ -49,33 +52,53 @@ bool in_batch_problem(struct in_batch *in, int status, const char *fmt, ...)
         va_start(ap, fmt);
         buf_vprintf(&in->problems, fmt, ap);
         va_end(ap);
-        if (in->problems.n >= PROBLEMS_BYTES_MAX)
+        if (in->problems.n >= PROBLEMS_BYTES_MAX) {
+            in->problems.n = PROBLEMS_BYTES_MAX;
             buf_c(&in->problems, "\n...");
+        }
     }
     return in->partial && in->status < 500;
 }
 
+struct str in_batch_show(struct in_batch *in, struct labels ls)
+{
+    buf_reset(&in->shown);
+    if (in->problems.n < PROBLEMS_BYTES_MAX)
+        labels_write_prometheus(&in->shown, ls);
+    return buf_view(&in->shown);
+}
+
 bool in_batch_refused(struct in_batch *in, enum append_status status, struct labels ls)
 {
-    struct buf text = { 0 };
     const struct err *detail = &in->appender->detail;
-    struct str why = detail->code ? err_text(detail) : append_status_text(status);
-    labels_write_prometheus(&text, ls);
-    bool go_on = in_batch_problem(in, status == APPEND_REFUSED ? 503 : 400, "%.*s for series %.*s", STR_ARG(why),
-                                STR_ARG(buf_view(&text)));
-    buf_deinit(&text);
-    return go_on;
+    struct str why = detail->code ? err_text(detail) : append_status_text(status), series = in_batch_show(in, ls);
+    return in_batch_problem(in, status == APPEND_REFUSED ? 503 : 400, "%.*s for series %.*s", STR_ARG(why), STR_ARG(series));
+}
+
+/* ---- bounds ---- */
+
+bool in_batch_too_large(struct in_batch *in)
+{
+    in->room = 0;
+    in->partial = false;
+    in->status = 400;
+    buf_reset(&in->problems);
+    buf_printf(&in->problems, "request too large: its series, labels and samples expand to more than %zu MiB", REMOTE_EXPANDED_BYTES_MAX >> 20);
+    return false;
+}
+
+bool in_batch_spend_labels(struct in_batch *in, struct labels ls)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < ls.n; i++)
+        bytes += ls.v[i].name.n + ls.v[i].value.n;
+    if (bytes <= REMOTE_LABEL_BYTES_MAX)
+        return in_batch_spend(in, bytes + ls.n * COST_LABEL);
+    (void)in_batch_problem(in, 400, "labels too large: %zu bytes in one set, the limit is %zu", bytes, REMOTE_LABEL_BYTES_MAX);
+    return false;
 }
 
 /* ---- values ---- */
-
-static bool has_room(struct in_batch *in)
-{
-    if (in->written[WRITE_SAMPLES] + in->written[WRITE_HISTOGRAMS] < REMOTE_VALUES_MAX)
-        return true;
-    err_set(&in->appender->detail, ERR_LIMIT, "more than %d samples in one request", REMOTE_VALUES_MAX);
-    return false;
-}
 
 static bool in_time(struct in_batch *in, int64_t t)
 {
@@ -84,7 +107,7 @@ static bool in_time(struct in_batch *in, int64_t t)
 
 enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t t, double v)
 {
-    if (!has_room(in) || !in_time(in, t))
+    if (!in_batch_spend(in, COST_ITEM) || !in_time(in, t))
         return APPEND_OUT_OF_BOUNDS;
     enum append_status status = append_sample(in->appender, ref, ls, t, v);
     in->written[WRITE_SAMPLES] += status == APPEND_OK;
@@ -120,7 +143,9 @@ static void lower_resolution(struct arena *a, struct histogram_message *m)
 
 enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls, struct histogram_message *m)
 {
-    if (!has_room(in) || !in_time(in, m->t))
+    size_t buckets = m->is_float ? m->fh.positive.buckets_count + m->fh.negative.buckets_count
+                                 : m->h.positive.deltas_count + m->h.negative.deltas_count;
+    if (!in_batch_spend(in, COST_HISTOGRAM + buckets * COST_BUCKET) || !in_time(in, m->t))
         return APPEND_OUT_OF_BOUNDS;
     lower_resolution(&in->scratch, m);
     enum append_status status = append_histogram(in->appender, ref, ls, m->t, m->is_float ? NULL : &m->h, m->is_float ? &m->fh : NULL);

@@ -13,8 +13,10 @@ struct in_batch {
     struct arena scratch; /* of one histogram */
     int64_t latest;       /* what is later is refused */
     bool partial;         /* what is refused is left out, and the rest is kept */
+    size_t room;          /* what is left of REMOTE_EXPANDED_BYTES_MAX */
     uint64_t written[WRITE_KINDS];
     struct buf problems;  /* a line each */
+    struct buf shown;
     int status;           /* 0: nothing is wrong */
 };
 /* False: the answer says why. */
@@ -22,6 +24,20 @@ MUST_CHECK bool in_batch_begin(struct in_batch *in, struct storage *st, wall_ms 
                              struct write_answer *out);
 /* Commits, or rolls back what cannot be kept. */
 void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out);
+
+/* What things count as beside their texts: about what they take in memory until the commit. */
+enum { COST_ITEM = 128, COST_LABEL = 16, COST_BUCKET = 8, COST_HISTOGRAM = 512, COST_PROBLEM = 512 };
+bool in_batch_too_large(struct in_batch *in);
+/* False: the request is too large, which is said, and nothing of it is kept. */
+static inline bool in_batch_spend(struct in_batch *in, size_t bytes)
+{
+    if (UNLIKELY(bytes > in->room))
+        return in_batch_too_large(in);
+    in->room -= bytes;
+    return true;
+}
+/* Before their texts are looked at. False: they or the request are too large, which is said. */
+bool in_batch_spend_labels(struct in_batch *in, struct labels ls);
 
 /* A counter began at `start` and was 0, if that is before t and after its last sample. */
 void in_batch_start(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t);
@@ -32,6 +48,8 @@ enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, cons
 /* Something is wrong with the request: the text becomes part of the answer. False, so that `return in_batch_problem(...)` reads well,
  * when the rest is not to be looked at. */
 bool in_batch_problem(struct in_batch *in, int status, const char *fmt, ...) PRINTF_LIKE(3, 4);
+/* Labels for such a text, until the next call; nothing once the answer is full. */
+struct str in_batch_show(struct in_batch *in, struct labels ls);
 /* The store refused something of the series. */
 bool in_batch_refused(struct in_batch *in, enum append_status status, struct labels ls);
 

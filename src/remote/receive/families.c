@@ -6,6 +6,7 @@
 #include "wire/pb.h"
 
 #define MEMBER_AGE_MS (60 * 60 * 1000) /* of a family's series that may carry its metadata */
+#define FAMILIES_MAX  20000            /* of a request: ten times what Prometheus puts into one */
 #define FUTURE_MS     (10 * 60 * 1000)
 
 /* A series of the family, whose name may have an ending: its labels. */
@@ -60,9 +61,10 @@ void keep_families(struct arena *a, struct str message, struct storage *st, wall
     struct pb_reader pb;
     struct pb_field f;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
+    for (size_t n = 0; n < FAMILIES_MAX && pb_next(&pb, &f);) {
         if (f.number != 3 || f.type != PB_LEN)
             continue;
+        n++;
         if (!ap && !storage_appender(st, NULL, &ap, &ignored))
             return;
         if (!q && !storage_querier(st, a, now - MEMBER_AGE_MS, now + FUTURE_MS, &q, &ignored))

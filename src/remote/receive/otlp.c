@@ -118,6 +118,8 @@ static bool read_attributes(struct taking *t, struct str message, uint32_t numbe
         return damaged(t);
     if (count > LABEL_SET_MAX)
         return in_batch_problem(&t->in, 400, "more than %d attributes", LABEL_SET_MAX);
+    if (!in_batch_spend(&t->in, (count + 1) * COST_ITEM))
+        return false;
     *v = arena_alloc_array(t->arena, count, sizeof **v);
     *n = 0;
     pb_reader_init(&pb, message);
@@ -163,6 +165,8 @@ static bool add_attributes(struct taking *t, struct label_set *s, const struct l
         if (!label_name(t, v[i].name, &name))
             return false;
         struct str before = label_set_get(s, name);
+        if (!in_batch_spend(&t->in, before.n))
+            return false;
         label_set_put(s, name, before.n ? arena_printf(t->arena, "%.*s;%.*s", STR_ARG(before), STR_ARG(value)) : value);
     }
     return true;
@@ -195,6 +199,8 @@ static void add_common(struct taking *t, struct label_set *s)
 static bool ready(struct taking *t, struct label_set *s, struct labels *out)
 {
     *out = (struct labels){ s->v, s->n };
+    if (!in_batch_spend_labels(&t->in, *out))
+        return false;
     if (s->n == LABEL_SET_MAX)
         return in_batch_problem(&t->in, 400, "more than %d labels in one series", LABEL_SET_MAX);
     for (size_t i = 1; i < s->n; i++)
@@ -723,6 +729,8 @@ static bool take_resource_labels(struct taking *t, const struct label *v, size_t
 static bool append_info(struct taking *t, struct labels ls, uint64_t hash, int64_t at)
 {
     series_ref ref = 0;
+    if (!in_batch_spend_labels(&t->in, ls))
+        return false;
     if (map64_put(&t->infos, hash ^ ((uint64_t)at * 0x9e3779b97f4a7c15u), t))
         return true;
     enum append_status status = in_batch_sample(&t->in, &ref, &ls, at, 1);

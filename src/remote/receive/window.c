@@ -12,9 +12,7 @@ void refused_window_init(struct refused_window *w, int64_t keep_ms)
 
 void kept_request_free(struct kept_request *k)
 {
-    buf_deinit(&k->cluster);
-    buf_deinit(&k->replica);
-    buf_deinit(&k->packed);
+    mem_free((void *)(uintptr_t)k->packed.p);
     mem_free(k);
 }
 
@@ -23,7 +21,9 @@ static struct kept_request *cut_first(struct refused_window *w)
     struct kept_request *k = w->first;
     w->first = k->next;
     w->last = w->first ? w->last : NULL;
-    w->bytes -= k->packed.n;
+    w->bytes -= sizeof *k + k->packed.n;
+    if (map64_get(&w->newest, k->sender) == k)
+        map64_remove(&w->newest, k->sender);
     k->next = NULL;
     return k;
 }
@@ -32,7 +32,8 @@ static void push(struct refused_window *w, struct kept_request *k)
 {
     *(w->last ? &w->last->next : &w->first) = k;
     w->last = k;
-    w->bytes += k->packed.n;
+    w->bytes += sizeof *k + k->packed.n;
+    map64_put(&w->newest, k->sender, k);
 }
 
 static void drop_old(struct refused_window *w, wall_ms now)
@@ -45,6 +46,7 @@ void refused_window_deinit(struct refused_window *w)
 {
     while (w->first)
         kept_request_free(cut_first(w));
+    map64_deinit(&w->newest);
     lock_deinit(&w->lock);
 }
 
@@ -52,9 +54,12 @@ void refused_window_add(struct refused_window *w, struct str cluster, struct str
                         wall_ms now)
 {
     struct kept_request *k = MEM_NEW(struct kept_request);
-    buf_str(&k->cluster, cluster);
-    buf_str(&k->replica, replica);
-    snappy_encode(message, &k->packed);
+    struct buf packed = { 0 };
+    snappy_encode(message, &packed);
+    k->packed = str_of(mem_dup(packed.p, packed.n), packed.n); /* the buffer has room for the worst case */
+    buf_deinit(&packed);
+    k->cluster = str_hash(cluster, 0);
+    k->sender = str_hash(replica, k->cluster);
     k->version = version;
     k->at = now;
     lock_take(&w->lock);
@@ -65,19 +70,23 @@ void refused_window_add(struct refused_window *w, struct str cluster, struct str
 
 struct kept_request *refused_window_take(struct refused_window *w, struct str cluster, struct str replica, wall_ms now)
 {
-    struct kept_request *out = NULL, **end = &out, *all;
+    struct kept_request *out = NULL, **end = &out, *all = NULL;
+    const uint64_t of_cluster = str_hash(cluster, 0), sender = str_hash(replica, of_cluster);
     lock_take(&w->lock);
     drop_old(w, now);
-    all = w->first;
-    w->first = w->last = NULL;
-    w->bytes = 0;
+    if (map64_get(&w->newest, sender)) {
+        all = w->first;
+        w->first = w->last = NULL;
+        w->bytes = 0;
+        map64_reset(&w->newest);
+    }
     while (all) {
         struct kept_request *k = all;
         all = k->next;
         k->next = NULL;
-        if (!str_eq(buf_view(&k->cluster), cluster)) {
+        if (k->cluster != of_cluster) {
             push(w, k);
-        } else if (str_eq(buf_view(&k->replica), replica)) {
+        } else if (k->sender == sender) {
             *end = k;
             end = &k->next;
         } else {

@@ -18,12 +18,18 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define GROUP 512
+#define GROUP       64
+#define SPARES_MAX  8
+#define SPARE_BYTES (4u << 20)
 
 struct receiver {
     struct receiver_options o;
     struct known_series known;
     struct refused_window refused;
+    struct lock filling; /* held while refused requests are written. Rank: 0, above the store's */
+    struct lock spares_lock; /* Rank: 1, nothing is taken below it */
+    struct buf spares[SPARES_MAX];
+    size_t spares_count;
     struct receive_stats {
         struct counter samples, histograms, exemplars, invalid;
     } stats;
@@ -46,7 +52,8 @@ struct request {
     struct label *labels; /* REMOTE_LABELS_MAX */
     struct str *symbols;
     uint64_t *hashes; /* of symbols */
-    size_t symbols_count, symbols_capacity;
+    size_t symbols_count;
+    bool has_families;
     struct str dropped_label; /* of the replica; empty: none */
     struct in_series *group; /* GROUP, n of them in use, and what is known of each */
     struct known_item *known;
@@ -247,6 +254,8 @@ static bool read_labels(struct request *q, const struct in_series *s, struct lab
         add_type_and_unit(q, s, &n);
     if (q->dropped_label.n)
         n = without_label(q->labels, n, q->dropped_label);
+    if (!in_batch_spend_labels(&q->in, (struct labels){ q->labels, n }))
+        return false;
     sort(q->labels, n);
     struct str twice = repeated_name(q->labels, n);
     *out = (struct labels){ q->labels, n };
@@ -260,14 +269,11 @@ static bool read_labels(struct request *q, const struct in_series *s, struct lab
     }
     counter_add_shared(&q->r->stats.invalid, s->values);
     if (q->version == WRITE_V2) {
-        struct buf text = { 0 };
-        labels_write_prometheus(&text, *out);
+        struct str text = in_batch_show(&q->in, *out);
         if (!valid)
-            (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s", STR_ARG(buf_view(&text)));
+            (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s", STR_ARG(text));
         else
-            (void)in_batch_problem(&q->in, 400, "invalid labels for series, labels %.*s, duplicated label %.*s",
-                                 STR_ARG(buf_view(&text)), STR_ARG(twice));
-        buf_deinit(&text);
+            (void)in_batch_problem(&q->in, 400, "invalid labels for series, labels %.*s, duplicated label %.*s", STR_ARG(text), STR_ARG(twice));
     }
     return false;
 }
@@ -373,14 +379,14 @@ static bool take_exemplar(struct taking *t, struct str message)
     struct pb_reader pb;
     struct pb_field f;
     size_t n = 0;
+    if (!in_batch_spend(&q->in, 2 * COST_ITEM))
+        return false;
     if (!exemplar_labels(t, message, labels, &n, &why)) {
-        struct buf text = { 0 };
         bool go_on = need_labels(t);
-        labels_write_prometheus(&text, t->labels);
-        if (go_on && why.n)
-            go_on = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s", STR_ARG(buf_view(&text)),
-                                   STR_ARG(buf_view(&why)));
-        buf_deinit(&text);
+        if (go_on && why.n) {
+            struct str text = in_batch_show(&q->in, t->labels);
+            go_on = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s", STR_ARG(text), STR_ARG(buf_view(&why)));
+        }
         buf_deinit(&why);
         return go_on;
     }
@@ -391,6 +397,8 @@ static bool take_exemplar(struct taking *t, struct str message)
         else if (f.number == 3 && f.type == PB_VARINT)
             e.t = pb_i64(&f);
     }
+    if (!in_batch_spend_labels(&q->in, (struct labels){ labels, n }))
+        return false;
     e.labels = labels_normalize(labels, n);
     enum append_status status = e.t > q->in.latest ? APPEND_OUT_OF_BOUNDS : append_exemplar(q->in.appender, t->s->known->ref, &e);
     q->in.written[WRITE_EXEMPLARS] += status == APPEND_OK;
@@ -400,23 +408,20 @@ static bool take_exemplar(struct taking *t, struct str message)
 /* A series that came without a sample: its exemplars belong to one that is there already. */
 static bool find_alone(struct taking *t)
 {
-    struct buf text = { 0 };
     if (!need_labels(t))
         return false;
     t->s->known->ref = append_find(t->q->in.appender, &t->labels);
     if (t->q->version == WRITE_V1 || (t->s->exemplars && t->s->known->ref))
         return t->s->known->ref != 0;
-    labels_write_prometheus(&text, t->labels);
-    (void)in_batch_problem(&t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s",
-                         STR_ARG(buf_view(&text)));
-    buf_deinit(&text);
+    struct str text = in_batch_show(&t->q->in, t->labels);
+    (void)in_batch_problem(&t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s", STR_ARG(text));
     return false;
 }
 
 static void keep_metadata(struct taking *t)
 {
     const struct series_metadata m = metadata_of(t->q, t->s);
-    if (t->s->known->ref && t->s->metadata.n && utf8_valid(m.help) && utf8_valid(m.unit))
+    if (t->s->known->ref && t->s->metadata.n && in_batch_spend(&t->q->in, m.help.n + m.unit.n) && utf8_valid(m.help) && utf8_valid(m.unit))
         append_metadata(t->q->in.appender, t->s->known->ref, &m);
 }
 
@@ -520,6 +525,16 @@ static void gather(struct request *q, struct str message, struct in_series *s)
     buf_deinit(&b);
 }
 
+/* How many bytes at the front of a TimeSeries of 1.0 are labels of less than 128 bytes: most of what a request has. */
+static size_t short_labels(struct str message)
+{
+    const uint8_t *p = (const uint8_t *)message.p;
+    size_t at = 0;
+    while (at + 2 <= message.n && p[at] == (1 << 3 | PB_LEN) && p[at + 1] < 0x80 && at + 2 + p[at + 1] <= message.n)
+        at += 2 + (size_t)p[at + 1];
+    return at;
+}
+
 /* Looks over a TimeSeries: where its parts are, how many. */
 static bool split(struct request *q, struct str message, struct in_series *s)
 {
@@ -527,11 +542,12 @@ static bool split(struct request *q, struct str message, struct in_series *s)
     bool scattered = false;
     struct pb_reader pb;
     struct pb_field f;
-    s->labels = str_sub(message, 0, 0);
-    s->rest = message;
+    size_t passed = q->version == WRITE_V1 ? short_labels(message) : 0;
+    s->labels = str_of(message.p, passed);
+    s->rest = str_of(message.p + passed, message.n - passed);
     s->metadata = STR_EMPTY;
     s->values = s->exemplars = 0;
-    pb_reader_init(&pb, message);
+    pb_reader_init(&pb, s->rest);
     while (pb_next(&pb, &f)) {
         if (f.number == 1) {
             scattered = scattered || s->values + s->exemplars || f.type != PB_LEN || (q->version == WRITE_V2 && s->labels.n);
@@ -564,7 +580,7 @@ static void add_series(struct request *q, struct str message)
 {
     struct in_series *s = &q->group[q->n];
     s->known = &q->known[q->n];
-    if (!split(q, message, s))
+    if (!in_batch_spend(&q->in, COST_ITEM) || !split(q, message, s))
         return;
     if (q->version == WRITE_V1)
         hash_key(q, s, s->labels);
@@ -596,11 +612,14 @@ static void count_all(struct request *q, struct str message, struct write_answer
     }
 }
 
+static void prepare(struct request *q, struct str message);
 static void write_all(struct request *q, struct str message, struct write_answer *out);
 
-/* What a replica sent while it was refused, now that it is elected: where the other one has samples, those stay. */
+/* What a replica sent while it was refused, now that it is elected: where the other one has samples, those stay. Every request that is
+ * taken comes by here: another node may have elected it, and its other shards must not overtake what is being filled in. */
 static void fill_gap(struct request *now, struct str cluster, struct str replica)
 {
+    lock_take(&now->r->filling);
     struct kept_request *k = refused_window_take(&now->r->refused, cluster, replica, now->now);
     while (k) {
         struct kept_request *next = k->next;
@@ -611,9 +630,10 @@ static void fill_gap(struct request *now, struct str cluster, struct str replica
         struct err err = { 0 };
         arena_init(&a, ARENA_NO_LIMIT);
         q.arena = &a;
-        if (snappy_decode(buf_view(&k->packed), REMOTE_WRITE_BYTES_MAX, &message, &err) &&
+        if (snappy_decode(k->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
             in_batch_begin(&q.in, q.r->o.storage, q.now, true, &a, &out)) {
             q.in.appender->options.discard_out_of_order = true;
+            prepare(&q, buf_view(&message));
             write_all(&q, buf_view(&message), &out);
         }
         buf_deinit(&message);
@@ -621,6 +641,7 @@ static void fill_gap(struct request *now, struct str cluster, struct str replica
         kept_request_free(k);
         k = next;
     }
+    lock_give(&now->r->filling);
 }
 
 /* Whether the request is to be kept: the first series speaks for all. */
@@ -657,10 +678,12 @@ static bool is_elected(struct request *q, struct str message, struct write_answe
         return true;
     }
     bool taken = o->elect(o->elect_arg, cluster, replica, q->now, &verdict);
-    if (taken && verdict.is_new && o->refused_keep_ms)
+    if (taken && o->refused_keep_ms)
         fill_gap(q, cluster, replica);
-    if (taken)
+    if (taken) {
+        q->in.partial |= q->in.status == 0; /* as Mimir: what overlaps with the replica before is no reason to lose the rest */
         return true;
+    }
     out->status = verdict.status;
     out->text = arena_str(q->arena, err_text(&verdict.text));
     if (verdict.status == 202)
@@ -676,11 +699,11 @@ static void read_symbols(struct request *q, struct str message)
 {
     struct pb_reader pb;
     struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        q->symbols_capacity += f.number == 4 && f.type == PB_LEN;
-    q->symbols = arena_alloc_array(q->arena, q->symbols_capacity, sizeof *q->symbols);
-    q->hashes = arena_alloc_array(q->arena, q->symbols_capacity, sizeof *q->hashes);
+    size_t n = pb_count(message, 4);
+    if (!in_batch_spend(&q->in, n * COST_ITEM))
+        return;
+    q->symbols = arena_alloc_array(q->arena, n, sizeof *q->symbols);
+    q->hashes = arena_alloc_array(q->arena, n, sizeof *q->hashes);
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f))
         if (f.number == 4 && f.type == PB_LEN) {
@@ -691,7 +714,7 @@ static void read_symbols(struct request *q, struct str message)
 
 static void prepare(struct request *q, struct str message)
 {
-    q->labels = arena_alloc_array(q->arena, REMOTE_LABELS_MAX, sizeof *q->labels);
+    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX, sizeof *q->labels); /* not zeroed: mostly not used at all */
     q->group = arena_alloc_array(q->arena, GROUP, sizeof *q->group);
     q->known = arena_alloc_array(q->arena, GROUP, sizeof *q->known);
     if (q->version == WRITE_V2)
@@ -704,16 +727,17 @@ static void write_all(struct request *q, struct str message, struct write_answer
     const uint32_t series = q->version == WRITE_V1 ? 1 : 5;
     struct pb_reader pb;
     struct pb_field f;
-    if (!q->labels)
-        prepare(q, message);
     pb_reader_init(&pb, message);
-    while ((q->in.status == 0 || q->in.partial) && pb_next(&pb, &f))
+    while ((q->in.status == 0 || q->in.partial) && pb_next(&pb, &f)) {
         if (f.number == series && f.type == PB_LEN)
             add_series(q, f.bytes);
+        q->has_families |= f.number == 3;
+    }
     if (pb.failed)
         (void)damaged(q);
     take_group(q);
     buf_deinit(&q->key);
+    mem_free(q->labels);
     in_batch_end(&q->in, q->arena, out);
     receiver_count(q->r, out);
 }
@@ -728,13 +752,34 @@ void receiver_write(struct receiver *r, enum write_version version, struct arena
     prepare(&q, message);
     if (is_elected(&q, message, out)) {
         write_all(&q, message, out);
-        if (version == WRITE_V1 && out->status == 204)
+        if (version == WRITE_V1 && q.has_families && out->status == 204)
             keep_families(a, message, r->o.storage, now);
         return;
     }
+    mem_free(q.labels);
     q.in.status = out->status;
     q.in.partial = false;
     in_batch_end(&q.in, a, &nothing);
+}
+
+struct buf receiver_lend(struct receiver *r)
+{
+    lock_take(&r->spares_lock);
+    struct buf b = r->spares_count ? r->spares[--r->spares_count] : (struct buf){ 0 };
+    lock_give(&r->spares_lock);
+    return b;
+}
+
+void receiver_take_back(struct receiver *r, struct buf *b)
+{
+    buf_reset(b);
+    lock_take(&r->spares_lock);
+    if (r->spares_count < SPARES_MAX && b->capacity <= SPARE_BYTES) {
+        r->spares[r->spares_count++] = *b;
+        *b = (struct buf){ 0 };
+    }
+    lock_give(&r->spares_lock);
+    buf_deinit(b);
 }
 
 /* ---- life ---- */
@@ -755,6 +800,8 @@ struct receiver *receiver_new(const struct receiver_options *o)
 {
     struct receiver *r = MEM_NEW(struct receiver);
     r->o = *o;
+    lock_init(&r->spares_lock);
+    lock_init(&r->filling);
     known_series_init(&r->known);
     refused_window_init(&r->refused, o->refused_keep_ms);
     if (o->registry)
@@ -766,6 +813,10 @@ void receiver_free(struct receiver *r)
 {
     if (!r)
         return;
+    while (r->spares_count)
+        buf_deinit(&r->spares[--r->spares_count]);
+    lock_deinit(&r->spares_lock);
+    lock_deinit(&r->filling);
     known_series_deinit(&r->known);
     refused_window_deinit(&r->refused);
     mem_free(r);

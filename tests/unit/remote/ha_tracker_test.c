@@ -15,9 +15,8 @@ static struct buf news;
 static enum ha_verdict ask(struct ha_tracker *t, const char *cluster, const char *replica, wall_ms at)
 {
     struct str elected;
-    bool is_new;
     buf_reset(&news);
-    return ha_tracker_ask(t, str_c(cluster), str_c(replica), NOW + at, &elected, &is_new, &news);
+    return ha_tracker_ask(t, str_c(cluster), str_c(replica), NOW + at, &elected, &news);
 }
 
 static void the_other_one_takes_over_after_the_failover_time(void **state)
