@@ -10,7 +10,9 @@
 #include "wire/base64.h"
 #include "yaml/emit.h"
 
-#define GATHER_MS 200 /* commits are looked at together: a request waits for others anyway */
+/* Commits are looked at together, for a part of the time that a sample may wait for others anyway. */
+#define GATHER_PART   10
+#define GATHER_MS_MAX 500
 
 /* ---- what came ---- */
 
@@ -34,7 +36,12 @@ void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t 
 static void woken(void *arg)
 {
     struct remote_sender *s = arg;
-    loop_timer_in(s->o.loop, &s->gather, GATHER_MS);
+    int64_t wait_ms = GATHER_MS_MAX;
+    for (size_t i = 0; i < s->far_count; i++) {
+        int64_t part = s->far[i]->config->queue.batch_send_deadline_ms / GATHER_PART;
+        wait_ms = part < wait_ms ? part : wait_ms;
+    }
+    loop_timer_in(s->o.loop, &s->gather, wait_ms);
 }
 
 static void gathered(void *arg)

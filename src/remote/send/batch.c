@@ -14,35 +14,15 @@ struct out_batch *out_batch_new(void)
 
 void out_batch_free(struct out_batch *b)
 {
-    ASSERT(b->n == 0);
     buf_deinit(&b->bytes);
     mem_free(b->v);
     mem_free(b);
 }
 
-static struct out_item *add(struct out_batch *b, struct out_series *s, int64_t t, enum out_kind kind)
+void out_batch_grow(struct out_batch *b)
 {
-    if (b->n == b->capacity) {
-        b->capacity = mem_grow(b->capacity, b->n + 1);
-        b->v = mem_realloc_array(b->v, b->capacity, sizeof *b->v);
-    }
-    struct out_item *i = &b->v[b->n++];
-    *i = (struct out_item){ .series = s, .t = t, .kind = (uint8_t)kind };
-    s->waiting++;
-    return i;
-}
-
-static void newest(struct out_batch *b, struct out_series *s, int64_t t)
-{
-    b->samples++;
-    s->batch = b;
-    s->last_t = t > s->last_t ? t : s->last_t;
-}
-
-void out_batch_float(struct out_batch *b, struct out_series *s, int64_t t, double v)
-{
-    add(b, s, t, OUT_FLOAT)->u.v = v;
-    newest(b, s, t);
+    b->capacity = mem_grow(b->capacity, b->n + 1);
+    b->v = mem_realloc_array(b->v, b->capacity, sizeof *b->v);
 }
 
 /* ---- histograms ---- */
@@ -50,11 +30,10 @@ void out_batch_float(struct out_batch *b, struct out_series *s, int64_t t, doubl
 void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, const struct int_histogram *h,
                          const struct float_histogram *fh)
 {
-    struct out_item *i = add(b, s, t, OUT_HISTOGRAM);
+    struct out_item *i = out_batch_add(b, s, t, OUT_HISTOGRAM);
     i->u.bytes.at = u32_from_size(b->bytes.n);
     histogram_message_write(&b->bytes, t, h, fh);
     i->u.bytes.n = u32_from_size(b->bytes.n) - i->u.bytes.at;
-    newest(b, s, t);
 }
 
 /* ---- exemplars ---- */
@@ -69,24 +48,22 @@ void out_exemplar_write(struct buf *b, const struct exemplar *e)
 
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded)
 {
-    struct out_item *i = add(b, s, 0, OUT_EXEMPLAR);
+    struct out_item *i = out_batch_add(b, s, 0, OUT_EXEMPLAR);
     i->u.bytes.at = u32_from_size(b->bytes.n);
     i->u.bytes.n = u32_from_size(encoded.n);
     buf_str(&b->bytes, encoded);
 }
 
-void out_batch_close(struct out_batch *b)
+void out_batch_hold(const struct out_batch *b, uint32_t segment)
 {
     for (size_t i = 0; i < b->n; i++)
-        if (b->v[i].series->batch == b)
-            b->v[i].series->batch = NULL;
+        if (b->v[i].series->segment < segment)
+            b->v[i].series->segment = segment;
 }
 
-void out_batch_release(struct out_batch *b)
+void out_batch_reset(struct out_batch *b)
 {
-    for (size_t i = 0; i < b->n; i++)
-        b->v[i].series->waiting--;
-    b->n = b->samples = 0;
+    b->n = b->samples = b->histograms = 0;
     if (b->bytes.capacity > KEEP_BYTES)
         buf_deinit(&b->bytes);
     buf_reset(&b->bytes);

@@ -38,25 +38,38 @@ struct out_batch {
     struct out_batch *next;
     struct out_item *v;
     size_t n, capacity;
-    size_t samples; /* floats and histograms */
+    size_t samples, histograms; /* samples: floats and histograms */
+    uint32_t number;            /* among those of its far end */
     struct buf bytes;
     struct item_place first, end; /* of what is in it, and behind it */
     mono_ms opened;
 };
 struct out_batch *out_batch_new(void);
-void out_batch_free(struct out_batch *b); /* its items are to be released before */
+void out_batch_free(struct out_batch *b);
 
-/* Each counts for its series as waiting. */
-void out_batch_float(struct out_batch *b, struct out_series *s, int64_t t, double v);
+void out_batch_grow(struct out_batch *b);
+static inline struct out_item *out_batch_add(struct out_batch *b, struct out_series *s, int64_t t, enum out_kind kind)
+{
+    if (UNLIKELY(b->n == b->capacity))
+        out_batch_grow(b);
+    b->samples += kind != OUT_EXEMPLAR;
+    b->histograms += kind == OUT_HISTOGRAM;
+    s->batch = b->number;
+    b->v[b->n] = (struct out_item){ .series = s, .t = t, .kind = (uint8_t)kind };
+    return &b->v[b->n++];
+}
+static inline void out_batch_float(struct out_batch *b, struct out_series *s, int64_t t, double v)
+{
+    out_batch_add(b, s, t, OUT_FLOAT)->u.v = v;
+}
 void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, const struct int_histogram *h,
                          const struct float_histogram *fh);
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded);
 /* An Exemplar of version 1.0. */
 void out_exemplar_write(struct buf *b, const struct exemplar *e);
-/* It is about to be written: exemplars of its samples come too late from now on. */
-void out_batch_close(struct out_batch *b);
-/* The items are through: their series do not wait for them any more. After out_batch_close(). */
-void out_batch_release(struct out_batch *b);
+/* Its series count as told in this segment, so that series_table_collect() leaves them. */
+void out_batch_hold(const struct out_batch *b, uint32_t segment);
+void out_batch_reset(struct out_batch *b);
 
 /* ---- messages ---- */
 
@@ -74,9 +87,12 @@ struct message_writer { /* zero-initialised, but for texts; used again and again
     /* Of version 2.0: its table of symbols. */
     struct buf series;
     struct map symbols;     /* text -> number + 1 */
-    uint32_t symbols_count, stamp;
-    struct label_symbols {
-        uint32_t stamp, name, value;
+    uint32_t symbols_count;
+    uint32_t stamp;         /* counts messages */
+    struct written_label {  /* what the message with this stamp has of a label */
+        uint32_t stamp;
+        uint32_t at, n;       /* 1.0: its bytes in `plain` */
+        uint32_t name, value; /* 2.0: its symbols */
     } *of_label;            /* by sym */
     size_t of_label_count;
 };

@@ -76,6 +76,7 @@ struct far_end {
     struct shard **shards;
     size_t shards_count, shards_next; /* shards_next: as soon as nothing is on its way */
     struct out_batch *spare;
+    uint32_t batches_opened;
     struct loop_timer deadline;
     bool flushing;
     struct moving_rate dropped, sent, busy;
@@ -104,17 +105,21 @@ bool far_end_is_through(const struct far_end *f);
 void shards_make(struct far_end *f, size_t n, const struct progress *before); /* before: what the file said; may be NULL */
 void shards_free(struct far_end *f);
 bool shards_idle(const struct far_end *f); /* nothing waits, nothing is on its way */
-/* Sends what is due, and arms the timer for what will be. */
+/* Sends what is due, arms the timer for what will be, and shows how much waits. */
 void shards_go(struct far_end *f);
 void shards_configure(struct far_end *f); /* after far_end_configure() */
-struct shard *shard_of(const struct far_end *f, const struct out_series *s);
+static inline struct shard *shard_of(const struct far_end *f, const struct out_series *s)
+{
+    return f->shards[f->shards_count > 1 ? s->hash % f->shards_count : 0]; /* spares most far ends the division */
+}
+struct out_batch *shard_waiting_with(const struct far_end *f, const struct out_series *s); /* its newest sample; NULL: that has left */
+void shards_hold(const struct far_end *f, uint32_t segment);                               /* out_batch_hold() */
 /* The batch that the item at `place` goes to; NULL: the shard is full. */
 struct out_batch *shard_room(struct shard *s, struct item_place place);
 struct item_place far_end_place(const struct far_end *f); /* where reading goes on */
 struct shard_progress shard_progress_of(const struct shard *s);
 void far_end_save(struct far_end *f);       /* the whole file */
 void far_end_note(const struct far_end *f); /* all places, into the file that is there */
-void far_end_count(struct far_end *f, enum out_kind kind, int64_t pending); /* more or fewer that wait */
 
 /* ---- metadata_io.c ---- */
 

@@ -20,12 +20,6 @@ struct item_place far_end_place(const struct far_end *f)
     return (struct item_place){ f->place, 0 };
 }
 
-void far_end_count(struct far_end *f, enum out_kind kind, int64_t pending)
-{
-    f->pending[kind] += (uint64_t)pending;
-    gauge_set(f->stats.gauges[FAR_PENDING + (int)kind], (double)f->pending[kind]);
-}
-
 static void drop(struct far_end *f, enum out_kind kind, enum far_drop why)
 {
     counter_add(f->stats.dropped[kind][why], 1);
@@ -33,7 +27,7 @@ static void drop(struct far_end *f, enum out_kind kind, enum far_drop why)
 }
 
 /* The series of an item that is to be sent; NULL: it is not. */
-static struct out_series *find(struct far_end *f, uint64_t ref, int64_t t, enum out_kind kind)
+static inline struct out_series *find(struct far_end *f, uint64_t ref, int64_t t, enum out_kind kind)
 {
     bool dropped;
     int64_t limit = f->config->queue.sample_age_limit_ms;
@@ -48,29 +42,32 @@ static struct out_series *find(struct far_end *f, uint64_t ref, int64_t t, enum 
 }
 
 /* The batch for a sample of s. *go_on false: the shard is full. NULL otherwise: an earlier process has sent it. */
-static struct out_batch *batch_for(struct far_end *f, const struct out_series *s, bool *go_on)
+static inline struct out_batch *batch_for(struct far_end *f, const struct out_series *s, bool *go_on)
 {
     struct shard *sh = shard_of(f, s);
-    struct item_place place = far_end_place(f);
+    struct out_batch *b = sh->last;
     *go_on = true;
+    if (LIKELY(b && !f->resuming && b->samples < (size_t)f->config->queue.max_samples_per_send &&
+               tail_place_cmp(b->end.record, f->record.at) == 0)) { /* as the item before */
+        b->end.index = (uint32_t)f->item + 1;
+        return b;
+    }
+    struct item_place place = far_end_place(f);
     if (f->resuming && item_place_cmp(place, sh->resume) < 0)
         return NULL;
-    struct out_batch *b = shard_room(sh, place);
+    b = shard_room(sh, place);
     *go_on = b != NULL;
     return b;
 }
 
-static void added(struct far_end *f, struct out_batch *b, struct out_series *s, int64_t t, enum out_kind kind)
+static inline void added(struct far_end *f, struct out_batch *b, struct out_series *s, int64_t t, enum out_kind kind)
 {
-    far_end_count(f, kind, 1);
-    if (t > f->highest_t)
-        gauge_set(f->stats.gauges[FAR_HIGHEST], (double)(t / 1000));
+    f->pending[kind]++;
     f->highest_t = t > f->highest_t ? t : f->highest_t;
-    if (s->late.n) {
-        out_batch_exemplar(b, s, s->late);
-        far_end_count(f, OUT_EXEMPLAR, 1);
-        mem_free((void *)(uintptr_t)s->late.p);
-        s->late = (struct str){ 0 };
+    if (UNLIKELY(s->late != NULL)) {
+        out_batch_exemplar(b, s, buf_view(s->late));
+        f->pending[OUT_EXEMPLAR]++;
+        out_series_forget_late(s);
     }
 }
 
@@ -113,14 +110,15 @@ static void take_exemplar(struct far_end *f, const struct tail_exemplar *x)
     if (!s || (f->resuming && item_place_cmp(far_end_place(f), shard_of(f, s)->resume) < 0))
         return;
     out_exemplar_write(&encoded, &x->e);
-    if (s->batch) {
-        out_batch_exemplar(s->batch, s, buf_view(&encoded));
-        far_end_count(f, OUT_EXEMPLAR, 1);
+    struct out_batch *b = shard_waiting_with(f, s);
+    if (b) {
+        out_batch_exemplar(b, s, buf_view(&encoded));
+        f->pending[OUT_EXEMPLAR]++;
+        buf_deinit(&encoded);
     } else {
-        mem_free((void *)(uintptr_t)s->late.p);
-        s->late = str_of(mem_dup(encoded.p, encoded.n), encoded.n);
+        out_series_forget_late(s);
+        s->late = mem_dup(&encoded, sizeof encoded);
     }
-    buf_deinit(&encoded);
 }
 
 /* False: a shard is full; f->item is where to go on. */
@@ -132,8 +130,10 @@ static bool take_record(struct far_end *f)
             series_table_put(&f->series, &r->series[i], r->segment);
         for (size_t i = 0; i < r->metadata_count; i++)
             series_table_describe(&f->series, &r->metadata[i]);
-        if (r->series_collected)
+        if (r->series_collected) {
+            shards_hold(f, r->collected_before);
             series_table_collect(&f->series, r->collected_before);
+        }
     }
     for (; f->item < r->samples_count; f->item++)
         if (!take_float(f, &r->samples[f->item]))

@@ -66,7 +66,6 @@ struct out_series *out_series_new(struct series_table *t, struct labels ls)
         return NULL;
     struct out_series *s = mem_alloc(sizeof *s + told.n * sizeof *s->labels);
     s->hash = hash;
-    s->last_t = INT64_MIN;
     s->labels_count = (uint16_t)told.n;
     for (size_t i = 0; i < told.n; i++) {
         buf_reset(&label);
@@ -84,12 +83,20 @@ static void forget_metadata(struct symtab *texts, struct out_series *s)
     symtab_release(texts, s->metadata.unit);
 }
 
+void out_series_forget_late(struct out_series *s)
+{
+    if (s->late)
+        buf_deinit(s->late);
+    mem_free(s->late);
+    s->late = NULL;
+}
+
 void out_series_free(struct symtab *texts, struct out_series *s)
 {
     for (size_t i = 0; i < s->labels_count; i++)
         symtab_release(texts, s->labels[i]);
     forget_metadata(texts, s);
-    mem_free((void *)(uintptr_t)s->late.p);
+    out_series_forget_late(s);
     mem_free(s);
 }
 
@@ -141,17 +148,13 @@ void series_table_put(struct series_table *t, const struct tail_series *told, ui
     map64_put(&t->by_ref, told->ref, s ? s : drop_mark(segment));
 }
 
-struct out_series *series_table_get(struct series_table *t, uint64_t ref, bool *dropped)
+struct out_series *series_table_search(struct series_table *t, uint64_t ref, bool *dropped)
 {
-    struct out_series *s = t->last ? t->last->follower : NULL;
-    *dropped = false;
-    if (!s || s->ref != ref) {
-        void *value = map64_get(&t->by_ref, ref);
-        *dropped = value && is_mark(value);
-        s = *dropped ? NULL : value;
-        if (s && t->last)
-            t->last->follower = s;
-    }
+    void *value = map64_get(&t->by_ref, ref);
+    *dropped = is_mark(value);
+    struct out_series *s = *dropped ? NULL : value;
+    if (s && t->last)
+        t->last->follower = s;
     t->last = s ? s : t->last;
     return s;
 }
@@ -184,7 +187,7 @@ void series_table_collect(struct series_table *t, uint32_t before)
     void *value;
     for (size_t i = 0; (value = map64_next(&t->by_ref, &i)) != NULL;) {
         const struct out_series *s = value;
-        if (is_mark(value) ? (uintptr_t)value >> 1 >= before : s->segment >= before || s->waiting)
+        if (is_mark(value) ? (uintptr_t)value >> 1 >= before : s->segment >= before)
             continue;
         if (n == capacity) {
             capacity = mem_grow(capacity, n + 1);

@@ -9,9 +9,22 @@
 
 /* ---- lines ---- */
 
-struct shard *shard_of(const struct far_end *f, const struct out_series *s)
+struct out_batch *shard_waiting_with(const struct far_end *f, const struct out_series *s)
 {
-    return f->shards[s->hash % f->shards_count];
+    struct out_batch *b = shard_of(f, s)->first;
+    while (b && b->number != s->batch)
+        b = b->next;
+    return b;
+}
+
+void shards_hold(const struct far_end *f, uint32_t segment)
+{
+    for (size_t i = 0; i < f->shards_count; i++) {
+        if (f->shards[i]->sending)
+            out_batch_hold(f->shards[i]->sending, segment);
+        for (const struct out_batch *b = f->shards[i]->first; b; b = b->next)
+            out_batch_hold(b, segment);
+    }
 }
 
 static size_t most_per_send(const struct far_end *f)
@@ -36,6 +49,7 @@ struct out_batch *shard_room(struct shard *s, struct item_place place)
         b = f->spare ? f->spare : out_batch_new();
         f->spare = b->next;
         b->next = NULL;
+        b->number = ++f->batches_opened;
         b->first = place;
         b->opened = loop_now(f->sender->o.loop);
         *(s->last ? &s->last->next : &s->first) = b;
@@ -129,11 +143,10 @@ static void end_batch(struct shard *s)
 {
     struct far_end *f = s->to;
     struct out_batch *b = s->sending;
-    for (size_t i = 0; i < b->n; i++)
-        f->pending[b->v[i].kind]--;
-    for (size_t i = 0; i < OUT_KINDS; i++)
-        far_end_count(f, (enum out_kind)i, 0);
-    out_batch_release(b);
+    f->pending[OUT_FLOAT] -= b->samples - b->histograms;
+    f->pending[OUT_HISTOGRAM] -= b->histograms;
+    f->pending[OUT_EXEMPLAR] -= b->n - b->samples;
+    out_batch_reset(b);
     b->next = f->spare;
     f->spare = b;
     s->sending = NULL;
@@ -149,7 +162,6 @@ static void next(struct shard *s)
         s->batches--;
         s->sending = b;
         s->message = (struct message_result){ 0 };
-        out_batch_close(b);
         configure(s);
         if (f->v2)
             sender_refresh_families(f->sender, f->sender->families.missed ? 5000 : 60000);
@@ -269,6 +281,9 @@ void shards_go(struct far_end *f)
         if (f->shards[i]->first && !f->shards[i]->sending)
             first = mono_min(first, due(f->shards[i]));
     }
+    for (size_t i = 0; i < OUT_KINDS; i++)
+        gauge_set(f->stats.gauges[FAR_PENDING + i], (double)f->pending[i]);
+    gauge_set(f->stats.gauges[FAR_HIGHEST], (double)(f->highest_t / 1000));
     f->deadline.fire = deadline;
     f->deadline.arg = f;
     if (first.ms == INT64_MAX)
@@ -309,13 +324,6 @@ void shards_make(struct far_end *f, size_t n, const struct progress *before)
     gauge_set(f->stats.gauges[FAR_SHARDS], (double)n);
 }
 
-static void drop_batch(struct out_batch *b)
-{
-    out_batch_close(b);
-    out_batch_release(b);
-    out_batch_free(b);
-}
-
 void shards_free(struct far_end *f)
 {
     loop_timer_stop(f->sender->o.loop, &f->deadline);
@@ -323,11 +331,11 @@ void shards_free(struct far_end *f)
         struct shard *s = f->shards[i];
         post_deinit(&s->post);
         if (s->sending)
-            drop_batch(s->sending);
+            out_batch_free(s->sending);
         while (s->first) {
             struct out_batch *b = s->first;
             s->first = b->next;
-            drop_batch(b);
+            out_batch_free(b);
         }
         if (s->owner)
             f->sender->o.release(s->owner);

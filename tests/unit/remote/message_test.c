@@ -30,8 +30,6 @@ static void begin(struct fixture *f)
 
 static void end(struct fixture *f)
 {
-    out_batch_close(f->batch);
-    out_batch_release(f->batch);
     out_batch_free(f->batch);
     series_table_deinit(&f->table);
     message_writer_deinit(&f->writer);
