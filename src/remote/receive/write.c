@@ -41,6 +41,9 @@ struct in_series {
     struct str rest;   /* samples and what else there is; labels between them are passed over */
     struct str metadata;
     size_t values, exemplars;
+    bool is_plain; /* all that it has is this sample */
+    int64_t t;
+    double v;
 };
 
 struct request {
@@ -297,6 +300,21 @@ static bool refused(struct taking *t, enum append_status status)
     return need_labels(t) && in_batch_refused(&t->q->in, status, t->labels);
 }
 
+static bool append_float(struct taking *t, int64_t at, double value)
+{
+    struct in_batch *in = &t->q->in;
+    struct known_item *k = t->s->known;
+    enum append_status status = in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, at, value);
+    if (status == APPEND_UNKNOWN_SERIES && t->labels.n == 0) { /* the store has dropped it meanwhile */
+        if (!need_labels(t))
+            return false;
+        k->ref = 0;
+        k->is_new = true;
+        status = in_batch_sample(in, &k->ref, &t->labels, at, value);
+    }
+    return status == APPEND_OK || refused(t, status);
+}
+
 static bool take_sample(struct taking *t, struct str message)
 {
     struct in_batch *in = &t->q->in;
@@ -318,15 +336,7 @@ static bool take_sample(struct taking *t, struct str message)
         return damaged(t->q);
     if (t->q->r->o.start_zeros)
         in_batch_start(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at);
-    enum append_status status = in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, at, value);
-    if (status == APPEND_UNKNOWN_SERIES && t->labels.n == 0) { /* the store has dropped it meanwhile */
-        if (!need_labels(t))
-            return false;
-        k->ref = 0;
-        k->is_new = true;
-        status = in_batch_sample(in, &k->ref, &t->labels, at, value);
-    }
-    return status == APPEND_OK || refused(t, status);
+    return append_float(t, at, value);
 }
 
 static bool take_histogram(struct taking *t, struct str message)
@@ -434,6 +444,10 @@ static void take_series(struct request *q, struct in_series *s)
     s->known->is_new = s->known->ref == 0;
     if (s->known->is_new && !need_labels(&t))
         return;
+    if (s->is_plain) {
+        (void)append_float(&t, s->t, s->v);
+        return;
+    }
     if (s->values == 0 && !find_alone(&t))
         return;
     pb_reader_init(&pb, s->rest);
@@ -535,6 +549,26 @@ static size_t short_labels(struct str message)
     return at;
 }
 
+/* Whether the rest is one Sample as senders write it: the value unless that is 0, then the time. */
+static bool read_plain(struct in_series *s)
+{
+    const uint8_t *p = (const uint8_t *)s->rest.p;
+    size_t n = s->rest.n, at = 2;
+    uint64_t t = 0;
+    if (n < 4 || n >= 0x80 || p[0] != (2 << 3 | PB_LEN) || p[1] != n - 2)
+        return false;
+    s->v = 0;
+    if (p[at] == (1 << 3 | PB_I64) && n >= at + 9 + 2) {
+        s->v = f64_from_bits(get_le64(p + at + 1));
+        at += 9;
+    }
+    if (p[at++] != (2 << 3 | PB_VARINT) || uvarint_read(str_of(s->rest.p + at, n - at), &t) != n - at)
+        return false;
+    s->t = (int64_t)t;
+    s->values = 1;
+    return true;
+}
+
 /* Looks over a TimeSeries: where its parts are, how many. */
 static bool split(struct request *q, struct str message, struct in_series *s)
 {
@@ -547,6 +581,9 @@ static bool split(struct request *q, struct str message, struct in_series *s)
     s->rest = str_of(message.p + passed, message.n - passed);
     s->metadata = STR_EMPTY;
     s->values = s->exemplars = 0;
+    s->is_plain = read_plain(s);
+    if (s->is_plain)
+        return true;
     pb_reader_init(&pb, s->rest);
     while (pb_next(&pb, &f)) {
         if (f.number == 1) {

@@ -64,6 +64,7 @@ void out_batch_hold(const struct out_batch *b, uint32_t segment)
 void out_batch_reset(struct out_batch *b)
 {
     b->n = b->samples = b->histograms = 0;
+    b->repeats = false;
     if (b->bytes.capacity > KEEP_BYTES)
         buf_deinit(&b->bytes);
     buf_reset(&b->bytes);

@@ -40,6 +40,7 @@ struct out_batch {
     size_t n, capacity;
     size_t samples, histograms; /* samples: floats and histograms */
     uint32_t number;            /* among those of its far end */
+    bool repeats;               /* a series has more than one item */
     struct buf bytes;
     struct item_place first, end; /* of what is in it, and behind it */
     mono_ms opened;
@@ -54,6 +55,7 @@ static inline struct out_item *out_batch_add(struct out_batch *b, struct out_ser
         out_batch_grow(b);
     b->samples += kind != OUT_EXEMPLAR;
     b->histograms += kind == OUT_HISTOGRAM;
+    b->repeats |= s->batch == b->number;
     s->batch = b->number;
     b->v[b->n] = (struct out_item){ .series = s, .t = t, .kind = (uint8_t)kind };
     return &b->v[b->n++];
@@ -84,6 +86,8 @@ static inline uint64_t out_counts_all(const struct out_counts *c)
 struct message_writer { /* zero-initialised, but for texts; used again and again */
     struct symtab *texts;
     struct buf plain;       /* the message */
+    struct message_part *parts; /* of version 1.0 */
+    size_t parts_capacity;
     /* Of version 2.0: its table of symbols. */
     struct buf series;
     struct map symbols;     /* text -> number + 1 */
@@ -91,7 +95,7 @@ struct message_writer { /* zero-initialised, but for texts; used again and again
     uint32_t stamp;         /* counts messages */
     struct written_label {  /* what the message with this stamp has of a label */
         uint32_t stamp;
-        uint32_t at, n;       /* 1.0: its bytes in `plain` */
+        uint32_t part;        /* 1.0: the last one that it is */
         uint32_t name, value; /* 2.0: its symbols */
     } *of_label;            /* by sym */
     size_t of_label_count;

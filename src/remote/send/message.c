@@ -2,20 +2,22 @@
  * TimeSeries for each chain.
  *
  * ME1  out_series.item is a scratch of the first pass: the chain's last item, + 1. The second makes it 0 again.
- * ME2  A chain has samples or histograms, never both: receivers take all of one kind before the other, which would be out of order. */
+ * ME2  A chain has samples or histograms, never both: receivers take all of one kind before the other, which would be out of order.
+ * ME3  Most of a message of 1.0 is labels that it has already, and which those are is known. So its text is never made: it is written
+ *      as snappy's copies and literals at once, which takes half the CPU. */
 #include "remote/send/batch_int.h"
 
 #include "base/mem.h"
+#include "remote/send/packer_int.h"
 #include "wire/pb.h"
 #include "wire/snappy.h"
 #include "wire/varint.h"
 
 #define KEEP_BYTES (4u << 20)
-#define COPY_BYTES 32
+#define AHEAD      8 /* items whose series are being fetched */
+#define PACKED_PART 4 /* of its text: a message that is larger has much that only a search finds */
 
 enum { /* tags of one byte */
-    TAG_SERIES_V1 = 1 << 3 | PB_LEN,
-    TAG_SERIES_V2 = 5 << 3 | PB_LEN,
     TAG_SAMPLE = 2 << 3 | PB_LEN,
     TAG_VALUE = 1 << 3 | PB_I64,
     TAG_TIME = 2 << 3 | PB_VARINT,
@@ -27,6 +29,7 @@ void message_writer_deinit(struct message_writer *w)
     buf_deinit(&w->series);
     map_deinit(&w->symbols);
     mem_free(w->of_label);
+    mem_free(w->parts);
 }
 
 /* ---- the chains ---- */
@@ -56,6 +59,23 @@ static void chain(const struct message_request *q, struct message_result *r)
         s->item_kind = one->kind == OUT_EXEMPLAR ? s->item_kind : one->kind;
         s->item = (uint32_t)i + 1;
     }
+}
+
+/* What chain() comes to for most batches, without a look at the series. False: this is none of them. */
+static bool chain_singles(const struct message_request *q, struct message_result *r)
+{
+    const struct out_batch *b = q->batch;
+    int64_t highest = INT64_MIN, lowest = INT64_MAX;
+    if (b->repeats || b->n == 0)
+        return false;
+    for (struct out_item *one = b->v, *end = one + b->n; one < end; one++) {
+        highest = one->t > highest ? one->t : highest;
+        lowest = one->t < lowest ? one->t : lowest;
+        one->leads = true;
+    }
+    *r = (struct message_result){ .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
+                                  .highest = highest, .lowest = lowest };
+    return lowest >= q->oldest;
 }
 
 static const struct out_item *next_of(const struct out_batch *b, const struct out_item *i)
@@ -94,16 +114,26 @@ static inline const struct time_field *time_field_of(struct time_field *last, in
 }
 
 /* A Sample: the same in both versions. Writes up to SAMPLE_BYTES_MAX. */
-#define SAMPLE_HEAD_BYTES 11
-#define SAMPLE_BYTES_MAX  (SAMPLE_HEAD_BYTES + 16)
-static inline char *put_sample(char *p, double v, const struct time_field *time)
+#define SAMPLE_HEAD_BYTES 3
+#define SAMPLE_BYTES_MAX  (SAMPLE_HEAD_BYTES + 8 + 16)
+static inline size_t sample_bytes(const struct time_field *time)
+{
+    return SAMPLE_HEAD_BYTES + sizeof(double) + time->n;
+}
+
+static inline char *put_sample_head(char *p, const struct time_field *time)
 {
     p[0] = TAG_SAMPLE;
-    p[1] = (char)(SAMPLE_HEAD_BYTES - 2 + time->n);
+    p[1] = (char)(sample_bytes(time) - 2);
     p[2] = TAG_VALUE;
-    memcpy(p + 3, &v, sizeof v);
-    memcpy(p + SAMPLE_HEAD_BYTES, time->bytes, sizeof time->bytes);
-    return p + SAMPLE_HEAD_BYTES + time->n;
+    return p + SAMPLE_HEAD_BYTES;
+}
+
+static inline char *put_sample_rest(char *p, double v, const struct time_field *time)
+{
+    memcpy(p, &v, sizeof v);
+    memcpy(p + sizeof v, time->bytes, sizeof time->bytes);
+    return p + sizeof v + time->n;
 }
 
 static void grow_labels(struct message_writer *w, sym label)
@@ -123,60 +153,13 @@ static inline struct written_label *written(struct message_writer *w, sym label)
 
 static void begin(struct message_writer *w, const struct message_request *q, struct message_result *r)
 {
-    chain(q, r);
+    if (!chain_singles(q, r))
+        chain(q, r);
     buf_reset(&w->plain);
     if (++w->stamp == 0) { /* old stamps would be taken for new ones */
         w->of_label_count = 0;
         w->stamp = 1;
     }
-}
-
-/* ---- version 1.0 ---- */
-
-/* A label that the message has already is copied from there, in pieces of one size: up to COPY_BYTES too many. */
-static inline char *put_label(struct message_writer *w, char *p, sym label)
-{
-    struct written_label *l = written(w, label);
-    if (UNLIKELY(l->stamp != w->stamp)) {
-        struct str text = symtab_str(w->texts, label);
-        *l = (struct written_label){ .stamp = w->stamp, .at = u32_from_size((size_t)(p - w->plain.p)), .n = (uint32_t)text.n };
-        return (char *)memcpy(p, text.p, text.n) + text.n;
-    }
-    const char *from = w->plain.p + l->at;
-    size_t n = l->n;
-    for (size_t i = 0; i < n; i += COPY_BYTES) {
-        char piece[COPY_BYTES];
-        memcpy(piece, from + i, sizeof piece);
-        memcpy(p + i, piece, sizeof piece);
-    }
-    return p + n;
-}
-
-static void write_series_v1(struct message_writer *w, const struct out_batch *b, const struct out_item *first, struct time_field *time)
-{
-    struct out_series *s = first->series;
-    size_t n = s->labels_bytes;
-    s->item = 0;
-    for (const struct out_item *i = first; i; i = next_of(b, i))
-        n += i->kind == OUT_FLOAT ? SAMPLE_HEAD_BYTES + time_field_of(time, i->t)->n : 1 + uvarint_size(i->u.bytes.n) + i->u.bytes.n;
-    buf_reserve(&w->plain, n + 1 + VARINT_BYTES_MAX + COPY_BYTES);
-    char *p = w->plain.p + w->plain.n;
-    *p++ = TAG_SERIES_V1;
-    p = put_varint(p, n);
-    for (size_t i = 0, count = s->labels_count; i < count; i++)
-        p = put_label(w, p, s->labels[i]);
-    for (const struct out_item *i = first; i; i = next_of(b, i)) {
-        if (i->kind == OUT_FLOAT) {
-            p = put_sample(p, i->u.v, time_field_of(time, i->t));
-            continue;
-        }
-        struct str bytes = bytes_of(b, i);
-        *p++ = (char)((i->kind == OUT_HISTOGRAM ? 4 : 3) << 3 | PB_LEN);
-        p = put_varint(p, bytes.n);
-        memcpy(p, bytes.p, bytes.n);
-        p += bytes.n;
-    }
-    w->plain.n = (size_t)(p - w->plain.p);
 }
 
 static void finish(struct message_writer *w, struct buf *out)
@@ -187,14 +170,196 @@ static void finish(struct message_writer *w, struct buf *out)
         buf_deinit(&w->plain);
 }
 
+/* ---- version 1.0 ---- */
+
+/* A message is a row of parts. Two with the same key have the same bytes. */
+struct message_part {
+    uint32_t key; /* a label's sym, or one of these with a length */
+    uint32_t n;
+    uint64_t at; /* of the part behind KEY_SAMPLE: the value */
+};
+#define KEY_SERIES UINT32_C(0x80000000) /* tag and length of a TimeSeries */
+#define KEY_SAMPLE UINT32_C(0xc0000000) /* a Sample up to its value */
+#define HEADS      256
+#define KEY_NONE   0                    /* repeats nothing, and ends every copy that comes to it */
+
+struct packing {
+    struct packer k;
+    struct message_part *parts;
+    size_t count;
+    size_t source; /* the part that the open copy would go on with; 0, which is KEY_NONE: there is none */
+    uint32_t *heads; /* HEADS: by length, the part with which such a TimeSeries began */
+    /* the last float */
+    size_t after_float; /* the part behind it; 0: there was none */
+    size_t float_end;
+    uint64_t bits;
+    int64_t t;
+};
+
+static inline void add_part(struct packing *m, uint32_t key, size_t n)
+{
+    m->parts[m->count++] = (struct message_part){ key, (uint32_t)n, m->k.at };
+}
+
+static inline bool copy_goes_on(struct packing *m, uint32_t key)
+{
+    if (m->parts[m->source].key != key)
+        return false;
+    size_t n = m->parts[m->source++].n;
+    add_part(m, key, n);
+    m->k.at += n;
+    return true;
+}
+
+static inline void copy_from(struct packing *m, size_t part)
+{
+    m->source = part;
+    packer_copy(&m->k, m->parts[part].at);
+    (void)copy_goes_on(m, m->parts[part].key);
+}
+
+static inline char *pack_new(struct packing *m, uint32_t key, size_t n)
+{
+    add_part(m, key, n);
+    m->source = 0;
+    return packer_literal(&m->k, n);
+}
+
+static inline void pack_label(struct message_writer *w, struct packing *m, sym label)
+{
+    if (copy_goes_on(m, label))
+        return;
+    struct written_label *l = written(w, label);
+    if (LIKELY(l->stamp == w->stamp)) {
+        copy_from(m, l->part);
+    } else {
+        struct str text = symtab_str(w->texts, label);
+        memcpy(pack_new(m, label, text.n), text.p, text.n);
+    }
+    l->stamp = w->stamp;
+    l->part = (uint32_t)m->count - 1;
+}
+
+/* The time, and the high bytes of the value, which stand before it, are mostly those of the float before; the low bytes are mostly 0. */
+static inline void pack_float(struct packing *m, double v, const struct time_field *time)
+{
+    const uint32_t key = KEY_SAMPLE | (uint32_t)time->n;
+    const uint64_t bits = f64_bits(v), differ = bits ^ m->bits;
+    const size_t after_float = m->count + 2;
+    if (!copy_goes_on(m, key))
+        put_sample_head(pack_new(m, key, SAMPLE_HEAD_BYTES), time);
+    if (LIKELY(m->after_float && m->t == time->t)) {
+        size_t same = differ ? (size_t)__builtin_clzll(differ) / 8 : sizeof bits;
+        uint64_t unlike = m->source ? bits ^ m->parts[m->source].at : 1;
+        size_t low = unlike ? (size_t)__builtin_ctzll(unlike) / 8 : sizeof bits;
+        add_part(m, KEY_NONE, 0);
+        m->k.at += low;
+        if (low + same < sizeof bits)
+            memcpy(packer_literal(&m->k, sizeof bits - low - same), &(uint64_t){ bits >> 8 * low }, sizeof bits);
+        else
+            same = sizeof bits - low;
+        packer_copy(&m->k, m->float_end - time->n - same);
+        m->k.at += same + time->n;
+        m->source = m->after_float;
+    } else {
+        put_sample_rest(pack_new(m, KEY_NONE, sizeof bits + time->n), v, time);
+    }
+    m->parts[after_float - 1].at = bits;
+    m->after_float = after_float;
+    m->float_end = m->k.at;
+    m->bits = bits;
+    m->t = time->t;
+}
+
+static size_t field_bytes(size_t n)
+{
+    return 1 + uvarint_size(n) + n;
+}
+
+static char *put_field_head(char *p, unsigned number, size_t n)
+{
+    *p = (char)(number << 3 | PB_LEN);
+    return put_varint(p + 1, n);
+}
+
+static inline void pack_head(struct packing *m, size_t n)
+{
+    const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE, last = m->heads[n % HEADS];
+    m->heads[n % HEADS] = (uint32_t)m->count;
+    if (key == KEY_NONE || m->parts[last].key != key)
+        put_field_head(pack_new(m, key, field_bytes(n) - n), 1, n);
+    else if (!copy_goes_on(m, key))
+        copy_from(m, last);
+}
+
+static inline void make_room(struct message_writer *w, struct packing *m, struct buf *out, size_t parts, size_t bytes)
+{
+    size_t room = PACKER_ROOM(bytes + m->k.at - m->k.copy_at);
+    if (UNLIKELY(m->count + parts > w->parts_capacity)) {
+        w->parts_capacity = mem_grow(w->parts_capacity, m->count + parts);
+        m->parts = w->parts = mem_realloc_array(w->parts, w->parts_capacity, sizeof *w->parts);
+    }
+    if (UNLIKELY(room >= out->capacity - (size_t)(m->k.p - out->p))) {
+        out->n = (size_t)(m->k.p - out->p);
+        buf_reserve(out, room);
+        m->k.p = out->p + out->n;
+    }
+}
+
+static inline void pack_series(struct message_writer *w, struct packing *m, const struct out_batch *b, const struct out_item *first,
+                               struct time_field *time, struct buf *out)
+{
+    struct out_series *s = first->series;
+    size_t n = s->labels_bytes, parts = 1 + (size_t)s->labels_count;
+    s->item = 0;
+    for (const struct out_item *i = first; i; i = next_of(b, i), parts += 2)
+        n += i->kind == OUT_FLOAT ? sample_bytes(time_field_of(time, i->t)) : field_bytes(i->u.bytes.n);
+    make_room(w, m, out, parts, n);
+    pack_head(m, n);
+    for (size_t i = 0, count = s->labels_count; i < count; i++)
+        pack_label(w, m, s->labels[i]);
+    for (const struct out_item *i = first; i; i = next_of(b, i)) {
+        if (i->kind == OUT_FLOAT) {
+            pack_float(m, i->u.v, time_field_of(time, i->t));
+            continue;
+        }
+        struct str bytes = bytes_of(b, i);
+        memcpy(put_field_head(pack_new(m, KEY_NONE, field_bytes(bytes.n)), i->kind == OUT_HISTOGRAM ? 4 : 3, bytes.n), bytes.p, bytes.n);
+    }
+}
+
+/* The block begins with the length of its text, for which VARINT_BYTES_MAX were left. */
+static void put_length(struct buf *out, const char *end, size_t length)
+{
+    char *elements = put_varint(out->p, length);
+    size_t n = (size_t)(end - out->p) - VARINT_BYTES_MAX;
+    memmove(elements, out->p + VARINT_BYTES_MAX, n);
+    out->n = (size_t)(elements - out->p) + n;
+    out->p[out->n] = 0;
+}
+
 void message_write_v1(struct message_writer *w, const struct message_request *q, struct buf *out, struct message_result *r)
 {
+    const struct out_batch *b = q->batch;
     struct time_field time = { 0 };
+    struct err ignored = { 0 };
     begin(w, q, r);
-    for (size_t i = 0; i < q->batch->n; i++)
-        if (q->batch->v[i].leads)
-            write_series_v1(w, q->batch, &q->batch->v[i], &time);
-    finish(w, out);
+    buf_reset(out);
+    buf_fill(out, 0, VARINT_BYTES_MAX);
+    uint32_t heads[HEADS] = { 0 };
+    struct packing m = { .k.p = out->p + out->n, .parts = w->parts, .heads = heads };
+    make_room(w, &m, out, 1, 0);
+    add_part(&m, KEY_NONE, 0);
+    for (size_t i = 0; i < b->n; i++) {
+        if (i + AHEAD < b->n)
+            __builtin_prefetch(b->v[i + AHEAD].series->labels);
+        if (b->v[i].leads)
+            pack_series(w, &m, b, &b->v[i], &time, out);
+    }
+    packer_close(&m.k);
+    put_length(out, m.k.p, m.k.at);
+    if (out->n > m.k.at / PACKED_PART && snappy_decode(buf_view(out), m.k.at, &w->plain, &ignored))
+        finish(w, out);
 }
 
 /* ---- version 2.0 ---- */
@@ -267,7 +432,7 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
     for (const struct out_item *i = first; i; i = next_of(q->batch, i)) {
         if (i->kind == OUT_FLOAT) {
             buf_reserve(b, SAMPLE_BYTES_MAX);
-            b->n = (size_t)(put_sample(b->p + b->n, i->u.v, time_field_of(time, i->t)) - b->p);
+            b->n = (size_t)(put_sample_rest(put_sample_head(b->p + b->n, time_field_of(time, i->t)), i->u.v, time) - b->p);
         } else if (i->kind == OUT_HISTOGRAM) {
             pb_write_str(b, 3, bytes_of(q->batch, i));
         } else {

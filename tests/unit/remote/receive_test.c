@@ -253,16 +253,13 @@ static void the_start_of_a_counter_is_a_zero_once(void **state)
     memory_storage_free(st);
 }
 
-/* Whom *arg names is elected, since the call that finds *arg changed. */
+/* Whom *arg names is elected, by this node or another. */
 static bool elect(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *v)
 {
-    static struct str before;
     const struct str *elected = arg;
     (void)cluster;
     (void)now;
     v->status = 202;
-    v->is_new = str_eq(*elected, replica) && !str_eq(before, replica);
-    before = str_eq(*elected, replica) ? *elected : before;
     return str_eq(*elected, replica);
 }
 

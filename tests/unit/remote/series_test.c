@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "remote/send/batch_int.h"
 #include "remote/send/families_int.h"
 #include "remote/send/series_int.h"
 
@@ -75,10 +76,12 @@ static void a_series_that_waits_outlives_the_cut(void **state)
     (void)state;
     series_table_init(&t, texts);
     series_table_put(&t, &told, 1);
-    series_table_get(&t, 1, &dropped)->waiting = 1;
+    struct out_batch *b = out_batch_new();
+    out_batch_float(b, series_table_get(&t, 1, &dropped), 0, 0);
+    out_batch_hold(b, 2);
     series_table_collect(&t, 2);
     assert_non_null(series_table_get(&t, 1, &dropped));
-    series_table_get(&t, 1, &dropped)->waiting = 0;
+    out_batch_free(b);
     series_table_collect(&t, 3);
     assert_null(series_table_get(&t, 1, &dropped));
     series_table_deinit(&t);
