@@ -113,6 +113,7 @@ static bool load_config(struct app *a, struct config **c, struct err *err)
                                             .matcher_mode = features_matcher_mode(&a->features),
                                             .fs = fs_posix(),
                                             .local_zone = zones_get(STR("Local")),
+                                            .start_zeros = feature_on(&a->features, FEATURE_START_ZEROS),
                                             .extra_scrape_metrics = feature_on(&a->features, FEATURE_EXTRA_SCRAPE_METRICS),
                                             .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
                                             .environment = env_get };

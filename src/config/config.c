@@ -318,6 +318,7 @@ static void prepare(struct config *c, const struct config_options *options)
     enum tristate *extra = &c->global.prometheus.scrape.extra_metrics;
     if (*extra == TRISTATE_ABSENT && options->extra_scrape_metrics)
         *extra = TRISTATE_TRUE;
+    c->global.prometheus.scrape.start_zeros = options->start_zeros;
     global_config_fill(&c->global);
     c->resolve_timeout_ms = c->global.resolve_timeout_ms;
 }

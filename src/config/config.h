@@ -40,6 +40,7 @@ struct config_options {
     enum matcher_mode matcher_mode;
     struct fs *fs;           /* time zones, scrape_config_files; NULL: zone names are not checked, no files are read */
     struct zone *local_zone; /* of the location "Local"; NULL: UTC */
+    bool start_zeros;          /* of all jobs */
     bool extra_scrape_metrics; /* where the file does not say */
     bool tsdb_path_given;    /* --storage.tsdb.path: the Prometheus half runs even without a section of its own */
     struct str (*environment)(const char *name); /* for $NAME in external labels; empty: not set. NULL: nothing is */

@@ -10,6 +10,7 @@ MUST_CHECK bool proto_next(struct expfmt_parser *p, enum expfmt_entry *entry, st
 MUST_CHECK bool proto_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate);
 MUST_CHECK bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err);
 bool proto_next_exemplar(struct expfmt_parser *p);
+int64_t proto_start(struct expfmt_parser *p); /* of the current metric, in ms; 0: not said */
 void proto_free(struct expfmt_proto *m);
 void proto_native(struct expfmt_parser *p, bool native, bool keep_classic);
 void proto_nhcb(struct expfmt_parser *p);

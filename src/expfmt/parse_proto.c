@@ -40,6 +40,8 @@ struct expfmt_proto {
     size_t labels_count;
     bool has_t;
     int64_t t;
+    struct str unsearched; /* the message of its value, until the start was looked for in it */
+    int64_t start;
     struct item *items;
     size_t items_count, items_capacity, item_at;
     size_t exemplar_at;
@@ -526,6 +528,8 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     }
     if (!ok || r.failed)
         return damaged(err);
+    m->unsearched = body;
+    m->start = 0;
     switch (m->type) {
     case PB_COUNTER: return read_simple(m, body, true, err);
     case PB_SUMMARY: return read_summary(m, body, err);
@@ -533,6 +537,28 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     case PB_GAUGE_HISTOGRAM: return read_histogram(m, body, err);
     default: return read_simple(m, body, false, err);
     }
+}
+
+int64_t proto_start(struct expfmt_parser *p)
+{
+    static const uint32_t field_of[] = { [PB_COUNTER] = 3, [PB_SUMMARY] = 4, [PB_HISTOGRAM] = 15, [PB_GAUGE_HISTOGRAM] = 15 };
+    struct expfmt_proto *m = p->proto;
+    struct pb_reader r, time;
+    struct pb_field f;
+    pb_reader_init(&r, m->unsearched);
+    m->unsearched = STR_EMPTY;
+    while (pb_next(&r, &f)) {
+        uint64_t seconds = 0, nanos = 0;
+        if (f.number != field_of[m->type])
+            continue;
+        pb_reader_init(&time, f.bytes);
+        while (pb_next(&time, &f)) {
+            seconds = f.number == 1 ? f.value : seconds;
+            nanos = f.number == 2 ? f.value : nanos;
+        }
+        m->start = (int64_t)(seconds * 1000 + nanos / 1000000);
+    }
+    return m->start;
 }
 
 /* ---- entries ---- */

@@ -63,7 +63,7 @@ static void add_server(struct list *l, const struct options *o, const struct fea
         { "rules", STR("keep_firing_for"), true },
         { "rules", STR("query_offset"), true },
         { "scrape", STR("extra_scrape_metrics"), true },
-        { "scrape", STR("start_timestamp_zero_ingestion"), false },
+        { "scrape", STR("start_timestamp_zero_ingestion"), feature_on(f, FEATURE_START_ZEROS) },
         { "scrape", STR("type_and_unit_labels"), feature_on(f, FEATURE_TYPE_AND_UNIT_LABELS) },
         { "tsdb", STR("delayed_compaction"), false },
         { "tsdb", STR("exemplar_storage"), feature_on(f, FEATURE_EXEMPLAR_STORAGE) },

@@ -146,6 +146,7 @@ static void take_number(const struct pb_field *f, struct histogram_message *m)
         h->zero_count = f->number == 6 ? f->value : h->zero_count;
         h->schema = fh->schema = f->number == 4 ? (int32_t)pb_s64(f) : h->schema;
         m->t = f->number == 15 ? pb_i64(f) : m->t;
+        m->start = f->number == 17 ? pb_i64(f) : m->start;
         if (f->number == 14 && f->value <= RESET_GAUGE)
             h->hint = fh->hint = (enum counter_reset_hint)f->value;
     }

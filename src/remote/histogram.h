@@ -10,7 +10,7 @@
 #define REMOTE_BUCKETS_MAX 65536 /* of one histogram's side */
 
 struct histogram_message {
-    int64_t t;
+    int64_t t, start; /* start: of 2.0; 0: not said */
     bool is_float; /* fh is what it says, else h */
     struct int_histogram h;
     struct float_histogram fh;

@@ -30,7 +30,7 @@ struct receiver_options {
     struct metric_registry *registry; /* NULL: nobody looks */
     uint64_t seed;
     bool type_and_unit; /* of version 2.0: type and unit become labels */
-    bool start_zeros;   /* of version 2.0: the start of a counter becomes a sample of 0 before it, if it is newer than what is there */
+    bool start_zeros;   /* of version 2.0 and OTLP: the start of a counter becomes a sample of 0 before it, if it is newer than what is there */
     /* A request whose first series has a cluster and a replica is taken only if this says so; then the replica's label goes. NULL: all are. */
     bool (*elect)(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *v);
     void *elect_arg;

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "model/sample.h"
 #include "scrape/series_int.h"
+#include "storage/start.h"
 
 #include <stdlib.h>
 
@@ -18,12 +19,14 @@
 void intake_init(struct intake *in, uint64_t seed)
 {
     *in = (struct intake){ .seed = seed };
+    expfmt_starts_init(&in->starts);
     arena_init(&in->memory, ARENA_NO_LIMIT);
 }
 
 void intake_deinit(struct intake *in)
 {
     expfmt_parser_deinit(&in->parser);
+    expfmt_starts_deinit(&in->starts);
     cache_walk_deinit(&in->walk);
     arena_deinit(&in->memory);
     mem_free(in->exemplars);
@@ -54,6 +57,10 @@ void intake_begin(struct intake *in, const struct intake_page *page)
     expfmt_parser_native(&in->parser, r->native_histograms, r->always_classic_histograms);
     if (r->classic_to_nhcb)
         expfmt_parser_nhcb(&in->parser, r->always_classic_histograms);
+    in->start = 0;
+    in->start_zeros = r->config->settings.start_zeros;
+    if (in->start_zeros)
+        expfmt_starts_begin(&in->starts, &in->parser);
     cache_walk_begin(&in->walk, page->cache);
 }
 
@@ -63,6 +70,7 @@ void intake_begin(struct intake *in, const struct intake_page *page)
 static enum append_status append_value(struct intake *in, series_ref *ref, const struct labels *ls, int64_t t)
 {
     const struct expfmt_parser *p = &in->parser;
+    append_start(in->page.appender, ref, ls, in->start, t, p->h, p->fh);
     if (p->h || p->fh)
         return append_histogram(in->page.appender, ref, ls, t, p->h, p->fh);
     return append_sample(in->page.appender, ref, ls, t, p->value);
@@ -252,6 +260,8 @@ static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark m
     struct labels ls;
     struct int_histogram h;
     struct float_histogram fh;
+    if (in->start_zeros && !expfmt_start_of(&in->starts, &in->parser, &in->start))
+        return true;
     in->counts.scraped++;
     if (k && k->kind == KNOWN_DROPPED) {
         drop(in, k, mark);
@@ -292,7 +302,7 @@ static bool take_sample(struct intake *in, struct known *k, struct expfmt_mark m
 static bool is_steady(const struct intake *in, const struct known *k)
 {
     return k->kind == KNOWN_SERIES && k->seen != in->page.cache->round && !in->parser.has_t && !in->parser.has_exemplar &&
-           in->appended < in->appended_max && in->page.t <= in->page.t_max;
+           !in->start_zeros && in->appended < in->appended_max && in->page.t <= in->page.t_max;
 }
 
 /* What take_sample() comes to for such a line. */

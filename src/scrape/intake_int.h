@@ -10,6 +10,7 @@
 #ifndef TOCSIN_SCRAPE_INTAKE_INT_H
 #define TOCSIN_SCRAPE_INTAKE_INT_H
 
+#include "expfmt/starts.h"
 #include "scrape/cache_int.h"
 #include "scrape/scrape_config.h"
 #include "scrape/stats.h"
@@ -47,6 +48,9 @@ struct intake {
     struct intake_page page;
     struct intake_counts counts;
     struct expfmt_parser parser;
+    struct expfmt_starts starts;
+    bool start_zeros;
+    int64_t start; /* of the current series, if the job wants it; else 0 */
     struct cache_walk walk;
     struct arena memory; /* of one series */
     uint64_t seed;

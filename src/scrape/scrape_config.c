@@ -158,8 +158,9 @@ static void inherit_protocols(struct scrape_settings *s, const struct scrape_set
     if (s->protocols.v)
         return;
     bool native = s->native_histograms == TRISTATE_TRUE;
-    s->protocols.v = native ? protocol_texts : protocol_texts + 1;
-    s->protocols.n = native ? SCRAPE_PROTOCOLS : SCRAPE_PROTOCOLS - 1;
+    bool protobuf = native || s->start_zeros;
+    s->protocols.v = protobuf ? protocol_texts : protocol_texts + 1;
+    s->protocols.n = protobuf ? SCRAPE_PROTOCOLS : SCRAPE_PROTOCOLS - 1;
 }
 
 static bool finish_protocols(struct scrape_config *c, struct err *err)
@@ -273,6 +274,7 @@ static bool finish(struct scrape_config *c, const struct scrape_settings *global
     c->extra_metrics = inherit_bool(&s->extra_metrics, global->extra_metrics);
     c->classic_to_nhcb = inherit_bool(&s->classic_to_nhcb, global->classic_to_nhcb);
     c->always_classic_histograms = inherit_bool(&s->always_classic_histograms, global->always_classic_histograms);
+    s->start_zeros = global->start_zeros;
     inherit_protocols(s, global);
     return finish_protocols(c, err) && finish_names(c, global, err) &&
            relabel_rules_finish(c->relabel, c->relabel_count, c->validation, err) &&

@@ -28,6 +28,7 @@ struct scrape_settings {
     struct str_list protocols;             /* v is NULL: not given */
     struct str validation, escaping;       /* names of schemes; empty: not given */
     enum tristate native_histograms, always_classic_histograms, classic_to_nhcb, extra_metrics;
+    bool start_zeros;                      /* by a feature flag: the start of a counter becomes a sample of 0 */
     struct str failure_log_file;           /* empty: none */
     struct scrape_limits limits;
 };

@@ -1,7 +1,7 @@
 /* Any bytes as an exposition: entries or an error. What an entry says lies in the text, labels decode within their bounds,
  * and a second pass that expects the series of the first gives the same entries. First byte: syntax and options; with 0x20
  * classic histograms are made native. */
-#include "expfmt/parse.h"
+#include "expfmt/starts.h"
 
 #include <string.h>
 
@@ -87,12 +87,19 @@ static void convert(struct expfmt_parser *p)
     struct err err = { 0 };
     enum expfmt_entry entry = EXPFMT_COMMENT;
     arena_init(&a, 1 << 20);
+    struct expfmt_starts starts;
+    int64_t start;
+    expfmt_starts_init(&starts);
+    expfmt_starts_begin(&starts, p);
     for (size_t n = 0; n < ENTRIES_MAX && entry != EXPFMT_END && expfmt_next(p, &entry, &err); n++) {
+        if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
+            (void)expfmt_start_of(&starts, p, &start);
         ASSERT(entry != EXPFMT_HISTOGRAM || (p->h == NULL) != (p->fh == NULL));
         if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
             look(p, &a);
     }
     arena_deinit(&a);
+    expfmt_starts_deinit(&starts);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

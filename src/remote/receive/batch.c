@@ -2,18 +2,19 @@
 #include "remote/receive/batch_int.h"
 
 #include "base/utf8.h"
+#include "storage/start.h"
 
 #include <stdarg.h>
 
 #define FUTURE_MS          (10 * 60 * 1000) /* as upstream */
 #define PROBLEMS_BYTES_MAX 16384
 
-bool in_batch_begin(struct in_batch *in, struct storage *st, wall_ms now, bool partial, struct arena *a, struct write_answer *out)
+bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now, bool partial, struct arena *a, struct write_answer *out)
 {
     struct err err = { 0 };
-    *in = (struct in_batch){ .latest = now + FUTURE_MS, .partial = partial, .room = REMOTE_EXPANDED_BYTES_MAX };
+    *in = (struct in_batch){ .latest = now + FUTURE_MS, .partial = partial, .start_zeros = o->start_zeros, .room = REMOTE_EXPANDED_BYTES_MAX };
     *out = (struct write_answer){ 0 };
-    if (!storage_appender(st, NULL, &in->appender, &err)) {
+    if (!storage_appender(o->storage, NULL, &in->appender, &err)) {
         out->status = err.code == ERR_UNAVAILABLE ? 503 : 500;
         out->text = arena_str(a, err_text(&err));
         return false;
@@ -105,23 +106,15 @@ static bool in_time(struct in_batch *in, int64_t t)
     return t <= in->latest || err_set(&in->appender->detail, ERR_INVALID, "out of bounds: timestamp is too far in the future");
 }
 
-enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t t, double v)
+enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t, double v)
 {
     if (!in_batch_spend(in, COST_ITEM) || !in_time(in, t))
         return APPEND_OUT_OF_BOUNDS;
+    if (in->start_zeros)
+        append_start(in->appender, ref, ls, start, t, NULL, NULL);
     enum append_status status = append_sample(in->appender, ref, ls, t, v);
     in->written[WRITE_SAMPLES] += status == APPEND_OK;
     return status;
-}
-
-void in_batch_start(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t)
-{
-    const struct append_options before = in->appender->options;
-    if (start == 0 || start >= t)
-        return;
-    in->appender->options = (struct append_options){ .discard_out_of_order = true, .may_be_refused = true };
-    (void)append_sample(in->appender, ref, ls, start, 0); /* mostly refused: each sample says the same start again */
-    in->appender->options = before;
 }
 
 /* Senders may have a finer resolution than is kept: buckets are put together then. What contradicts itself is left as it is, for the
@@ -148,7 +141,11 @@ enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, cons
     if (!in_batch_spend(in, COST_HISTOGRAM + buckets * COST_BUCKET) || !in_time(in, m->t))
         return APPEND_OUT_OF_BOUNDS;
     lower_resolution(&in->scratch, m);
-    enum append_status status = append_histogram(in->appender, ref, ls, m->t, m->is_float ? NULL : &m->h, m->is_float ? &m->fh : NULL);
+    const struct int_histogram *h = m->is_float ? NULL : &m->h;
+    const struct float_histogram *fh = m->is_float ? &m->fh : NULL;
+    if (in->start_zeros)
+        append_start(in->appender, ref, ls, m->start, m->t, h, fh);
+    enum append_status status = append_histogram(in->appender, ref, ls, m->t, h, fh);
     in->written[WRITE_HISTOGRAMS] += status == APPEND_OK;
     return status;
 }

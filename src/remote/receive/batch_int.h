@@ -13,6 +13,7 @@ struct in_batch {
     struct arena scratch; /* of one histogram */
     int64_t latest;       /* what is later is refused */
     bool partial;         /* what is refused is left out, and the rest is kept */
+    bool start_zeros;
     size_t room;          /* what is left of REMOTE_EXPANDED_BYTES_MAX */
     uint64_t written[WRITE_KINDS];
     struct buf problems;  /* a line each */
@@ -20,7 +21,7 @@ struct in_batch {
     int status;           /* 0: nothing is wrong */
 };
 /* False: the answer says why. */
-MUST_CHECK bool in_batch_begin(struct in_batch *in, struct storage *st, wall_ms now, bool partial, struct arena *a,
+MUST_CHECK bool in_batch_begin(struct in_batch *in, const struct receiver_options *o, wall_ms now, bool partial, struct arena *a,
                              struct write_answer *out);
 /* Commits, or rolls back what cannot be kept. */
 void in_batch_end(struct in_batch *in, struct arena *a, struct write_answer *out);
@@ -39,10 +40,8 @@ static inline bool in_batch_spend(struct in_batch *in, size_t bytes)
 /* Before their texts are looked at. False: they or the request are too large, which is said. */
 bool in_batch_spend_labels(struct in_batch *in, struct labels ls);
 
-/* A counter began at `start` and was 0, if that is before t and after its last sample. */
-void in_batch_start(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t);
-/* As append_sample() and append_histogram(). A histogram's resolution is lowered if need be. */
-enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t t, double v);
+/* As append_sample() and append_histogram(), after append_start() if that is wanted. A histogram's resolution is lowered if need be. */
+enum append_status in_batch_sample(struct in_batch *in, series_ref *ref, const struct labels *ls, int64_t start, int64_t t, double v);
 enum append_status in_batch_histogram(struct in_batch *in, series_ref *ref, const struct labels *ls, struct histogram_message *m);
 
 /* Something is wrong with the request: the text becomes part of the answer. False, so that `return in_batch_problem(...)` reads well,

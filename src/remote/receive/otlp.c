@@ -59,7 +59,7 @@ struct taking {
 
 struct point {
     struct str message;
-    int64_t t;
+    int64_t t, start;
     bool no_value, has_sum;
     double sum, value;
     uint64_t count;
@@ -229,7 +229,7 @@ static bool append(struct taking *t, struct label_set *s, const struct point *p,
     series_ref ref = 0;
     if (!ready(t, s, &ls))
         return false;
-    enum append_status status = in_batch_sample(&t->in, &ref, &ls, p->t, p->no_value ? stale_nan() : v);
+    enum append_status status = in_batch_sample(&t->in, &ref, &ls, p->start, p->t, p->no_value ? stale_nan() : v);
     if (status != APPEND_OK)
         return in_batch_refused(&t->in, status, ls);
     describe(t, ref);
@@ -241,7 +241,7 @@ static bool append_native(struct taking *t, const struct point *p, struct int_hi
 {
     struct labels ls;
     series_ref ref = 0;
-    struct histogram_message m = { .t = p->t, .h = *h };
+    struct histogram_message m = { .t = p->t, .start = p->start, .h = *h };
     if (p->no_value)
         m.h = (struct int_histogram){ .schema = h->schema, .sum = stale_nan(), .custom_values = h->custom_values,
                                       .custom_values_count = h->custom_values_count };
@@ -533,6 +533,8 @@ static bool take_point(struct taking *t, struct str message)
     while (pb_next(&pb, &f)) {
         if (f.number == 3 && f.type == PB_I64)
             ns = f.value;
+        else if (f.number == 2 && f.type == PB_I64)
+            p.start = (int64_t)(f.value / 1000000);
         else if (f.number == k->flags && f.type == PB_VARINT)
             p.no_value = f.value & FLAG_NO_VALUE;
         else if (f.number == 4 && f.type == PB_I64 && is_number)
@@ -733,7 +735,7 @@ static bool append_info(struct taking *t, struct labels ls, uint64_t hash, int64
         return false;
     if (map64_put(&t->infos, hash ^ ((uint64_t)at * 0x9e3779b97f4a7c15u), t))
         return true;
-    enum append_status status = in_batch_sample(&t->in, &ref, &ls, at, 1);
+    enum append_status status = in_batch_sample(&t->in, &ref, &ls, 0, at, 1);
     if (status != APPEND_OK)
         return in_batch_refused(&t->in, status, ls);
     describe(t, ref);
@@ -800,7 +802,7 @@ void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, stru
     struct label_set *sets[] = { &t.promoted, &t.scope, &t.all, &t.one };
     struct pb_reader pb;
     struct pb_field f;
-    if (!in_batch_begin(&t.in, receiver_storage(r), now, false, a, out))
+    if (!in_batch_begin(&t.in, receiver_options_of(r), now, false, a, out))
         return;
     for (size_t i = 0; i < ARRAY_LEN(sets); i++)
         sets[i]->v = arena_alloc_array(a, LABEL_SET_MAX, sizeof(struct label));

@@ -4,7 +4,7 @@
 
 #include "remote/receive.h"
 
-struct storage *receiver_storage(const struct receiver *r);
+const struct receiver_options *receiver_options_of(const struct receiver *r);
 void receiver_count(struct receiver *r, const struct write_answer *a); /* what was written, for metrics */
 
 #endif

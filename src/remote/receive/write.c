@@ -300,25 +300,23 @@ static bool refused(struct taking *t, enum append_status status)
     return need_labels(t) && in_batch_refused(&t->q->in, status, t->labels);
 }
 
-static bool append_float(struct taking *t, int64_t at, double value)
+static bool append_float(struct taking *t, int64_t start, int64_t at, double value)
 {
     struct in_batch *in = &t->q->in;
     struct known_item *k = t->s->known;
-    enum append_status status = in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, at, value);
+    enum append_status status = in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at, value);
     if (status == APPEND_UNKNOWN_SERIES && t->labels.n == 0) { /* the store has dropped it meanwhile */
         if (!need_labels(t))
             return false;
         k->ref = 0;
         k->is_new = true;
-        status = in_batch_sample(in, &k->ref, &t->labels, at, value);
+        status = in_batch_sample(in, &k->ref, &t->labels, start, at, value);
     }
     return status == APPEND_OK || refused(t, status);
 }
 
 static bool take_sample(struct taking *t, struct str message)
 {
-    struct in_batch *in = &t->q->in;
-    struct known_item *k = t->s->known;
     struct pb_reader pb;
     struct pb_field f;
     double value = 0;
@@ -334,9 +332,7 @@ static bool take_sample(struct taking *t, struct str message)
     }
     if (pb.failed)
         return damaged(t->q);
-    if (t->q->r->o.start_zeros)
-        in_batch_start(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at);
-    return append_float(t, at, value);
+    return append_float(t, start, at, value);
 }
 
 static bool take_histogram(struct taking *t, struct str message)
@@ -445,7 +441,7 @@ static void take_series(struct request *q, struct in_series *s)
     if (s->known->is_new && !need_labels(&t))
         return;
     if (s->is_plain) {
-        (void)append_float(&t, s->t, s->v);
+        (void)append_float(&t, 0, s->t, s->v);
         return;
     }
     if (s->values == 0 && !find_alone(&t))
@@ -668,7 +664,7 @@ static void fill_gap(struct request *now, struct str cluster, struct str replica
         arena_init(&a, ARENA_NO_LIMIT);
         q.arena = &a;
         if (snappy_decode(k->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
-            in_batch_begin(&q.in, q.r->o.storage, q.now, true, &a, &out)) {
+            in_batch_begin(&q.in, &q.r->o, q.now, true, &a, &out)) {
             q.in.appender->options.discard_out_of_order = true;
             prepare(&q, buf_view(&message));
             write_all(&q, buf_view(&message), &out);
@@ -784,7 +780,7 @@ void receiver_write(struct receiver *r, enum write_version version, struct arena
 {
     struct request q = { .r = r, .version = version, .arena = a, .now = now };
     struct write_answer nothing;
-    if (!in_batch_begin(&q.in, r->o.storage, now, version == WRITE_V2, a, out))
+    if (!in_batch_begin(&q.in, &r->o, now, version == WRITE_V2, a, out))
         return;
     prepare(&q, message);
     if (is_elected(&q, message, out)) {
@@ -821,9 +817,9 @@ void receiver_take_back(struct receiver *r, struct buf *b)
 
 /* ---- life ---- */
 
-struct storage *receiver_storage(const struct receiver *r)
+const struct receiver_options *receiver_options_of(const struct receiver *r)
 {
-    return r->o.storage;
+    return &r->o;
 }
 
 void receiver_count(struct receiver *r, const struct write_answer *a)

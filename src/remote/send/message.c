@@ -4,7 +4,7 @@
  * ME1  out_series.item is a scratch of the first pass: the chain's last item, + 1. The second makes it 0 again.
  * ME2  A chain has samples or histograms, never both: receivers take all of one kind before the other, which would be out of order.
  * ME3  Most of a message of 1.0 is labels that it has already, and which those are is known. So its text is never made: it is written
- *      as snappy's copies and literals at once, which takes half the CPU. */
+ *      as snappy's copies and literals at once: in about half the time, and up to a fifth larger. */
 #include "remote/send/batch_int.h"
 
 #include "base/mem.h"
