@@ -1,10 +1,12 @@
 """Remote write beside the real Prometheus. Receiving: a generator pushes the same samples to each server. Sending: each scrapes the same
 targets, first for itself, then also for a third server; what that costs more is what sending costs. CPU is that of the whole server."""
 import os
+import re
 import subprocess
+import time
 
 from harness import Peer, scratch, show
-from scrape import steady
+from scrape import Exporter, server as scraper, steady
 from tsdb import tool
 
 ARGV = ["--web.listen-address=127.0.0.1:{port}", "--web.enable-remote-write-receiver", "--log.level=error"]
@@ -28,22 +30,39 @@ def receiving(binary, name, program, series, scrapes):
 
 
 def sending(binary, name, opt, tocsin, targets, series):
-    """CPU seconds a million samples, resident MiB."""
+    """CPU seconds a million samples."""
     sink = server(tocsin, "sink")
     alone = steady(binary, name, opt, targets, series)
     both = steady(binary, name, opt, targets, series, SENDING % sink.port)
     sink.stop()
-    return both[1] - alone[1], both[2]
+    return both[1] - alone[1]
+
+
+def resident(binary, name, opt, tocsin, series):
+    """MiB, when each of so many series, scraped every 20 seconds, has been sent three times."""
+    sink, exporter = server(tocsin, "sink"), Exporter(opt, series // 2000, 2000)
+    exporter.wait(0)
+    peer = scraper(binary, name, exporter, series // 2000, 20, SENDING % sink.port)
+    end = time.monotonic() + 600
+    while float(re.search(rb"\ntocsin_remote_received_samples_total (\S+)", sink.call("GET", "/metrics"))[1]) < 3 * series:
+        if time.monotonic() > end:
+            raise SystemExit(f"remote: {name} has not sent {3 * series:,} samples within ten minutes")
+        time.sleep(1)
+    out = peer.memory()[0]
+    for process in (peer, exporter, sink):
+        process.stop()
+    return out
 
 
 def run(opt):
     program, tocsin = tool(opt), os.path.join(opt.bin, "tocsin")
     subprocess.run(["ninja", "--quiet", "-C", opt.bin, "bench_exporter"], check=True)
     peers = ((opt.prometheus, "prometheus"), (tocsin, "tocsin"))
-    series, targets = (20_000, 20) if opt.quick else (200_000, 50)
+    series, targets, held = (20_000, 20, 100_000) if opt.quick else (200_000, 50, 1_000_000)
     got = [receiving(binary, name, program, series, 30) for binary, name in peers]
     sent = [sending(binary, name, opt, tocsin, targets, 1000) for binary, name in peers]
+    memory = [resident(binary, name, opt, tocsin, held) for binary, name in peers]
     show(f"Remote write beside Prometheus: {series:,} series received, {targets * 1000:,} samples a second sent",
          [("receiving, CPU s a million samples", got[0], got[1], "s", False, "12x"),
-          ("sending, CPU s a million samples", sent[0][0], sent[1][0], "s", False, "8x"),
-          ("resident while sending", sent[0][1], sent[1][1], "MiB", False, "4x")])
+          ("sending, CPU s a million samples", sent[0], sent[1], "s", False, "8x"),
+          (f"resident while sending {held:,} series", memory[0], memory[1], "MiB", False, "4x")])

@@ -421,7 +421,8 @@ static bool open_store(struct rule_role *r, struct err *err)
     }
     const struct tsdb_options t = { .fs = fs_posix(), .dir = o->data_dir, .block_ms = o->block_ms, .block_max_ms = o->block_ms, .retention_ms = o->retention_ms,
                                     .no_lock = o->no_lock, .compression = o->wal_compression ? TSDB_SNAPPY : TSDB_PLAIN, .seed = (uint64_t)clock_wall().ns,
-                                    .is_held = is_held, .held_arg = r, .log_only = r->is_stateless };
+                                    .is_held = is_held, .held_arg = r, .log_only = r->is_stateless,
+                                    .log_max_bytes = r->is_stateless ? UINT64_C(4) << 30 : 0 };
     if (!fs_mkdir_all(fs_posix(), o->data_dir, err) || !tsdb_open(&t, clock_wall_ms(), &r->db, err))
         return err_wrap(err, "open TSDB");
     tsdb_register_metrics(r->db, r->process.registry);

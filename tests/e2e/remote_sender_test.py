@@ -1,5 +1,6 @@
 """tocsin scrapes and writes to Debian's Prometheus, which is away by turns, and dies itself meanwhile: every sample arrives,
 once. # peers"""
+import shutil
 import time
 
 from tsdb_lib import *
@@ -55,6 +56,17 @@ def every_sample_arrives_through_outages_and_deaths_of_either_side():
     assert metric(tocsin.port, "prometheus_remote_storage_samples_failed_total") == 0
 
 
+def sending_goes_on_after_the_log_was_removed():
+    receiver, data = Store(TOCSIN, scratch() + "/data"), scratch() + "/data"
+    config = "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]" % receiver.port
+    for name in ("before", "after"):
+        sender = Store(TOCSIN, data, config)
+        write(sender.port, [({"__name__": name}, [(int(time.time() * 1000), 1)])])
+        wait_for(f"the sample {name} to arrive", lambda name=name: receiver.everything(name), 30)
+        sender.stop()
+        shutil.rmtree(data + "/wal")
+
+
 def an_agent_scrapes_and_sends_and_answers_no_queries():
     exporter, far = free_port(), free_port()
     Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
@@ -80,4 +92,5 @@ def an_agent_scrapes_and_sends_and_answers_no_queries():
 
 
 if __name__ == "__main__":
-    main([every_sample_arrives_through_outages_and_deaths_of_either_side, an_agent_scrapes_and_sends_and_answers_no_queries])
+    main([every_sample_arrives_through_outages_and_deaths_of_either_side, sending_goes_on_after_the_log_was_removed,
+          an_agent_scrapes_and_sends_and_answers_no_queries])

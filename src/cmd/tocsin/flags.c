@@ -96,7 +96,7 @@ static const struct flag flags[] = {
     F(STR, grpc_client_ca_file, "grpc-server-tls-client-ca", "", "TLS CA to verify clients against."),
     F(ENUM, grpc_min_tls_version, "grpc-server-tls-min-version", "1.3", "TLS minimum version for gRPC server.", .choices = "1.0,1.1,1.2,1.3"),
     F(PROM_DURATION, remote_flush_deadline_ms, "storage.remote.flush-deadline", "1m", "How long to wait flushing sample on shutdown or config reload."),
-    F(BYTES, remote_log_max_bytes, "storage.remote.keep-log", "4GB", "How large the write-ahead log may become for remote write, while a far end is away."),
+    F(BYTES, remote_log_max_bytes, "storage.remote.keep-log", "4GB", "How large the write-ahead log may become for remote write, while a far end is away. What is older is sent from the blocks."),
     F(I64, remote_read_sample_limit, "storage.remote.read-sample-limit", "50000000", "Maximum overall number of samples to return via the remote read interface, in a single query."),
     F(I64, remote_read_concurrent_limit, "storage.remote.read-concurrent-limit", "10", "Maximum number of concurrent remote read calls."),
     F(I64, remote_read_max_bytes_in_frame, "storage.remote.read-max-bytes-in-frame", "1048576", "Maximum number of bytes in a single frame for streaming remote read response types."),

@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "base/rng.h"
 #include "remote/receive.h"
 #include "remote/send/batch_int.h"
 #include "storage/memory.h"
@@ -200,6 +201,66 @@ static void symbols_stand_once_and_the_first_is_empty(void **state)
     end(&f);
 }
 
+/* A series with labels of any length and a few samples, into the batch and as plain protobuf. Lengths in tens make many alike. */
+static void add_random(struct fixture *f, struct rng *rng, uint64_t ref, uint64_t variety, struct buf *expected)
+{
+    static const double values[] = { 0, 1, 1e9, 1e9 + 1, -0.1, 0.3 };
+    static const char text[400] = "some text";
+    struct label ls[5];
+    size_t n = 1 + rng_below(rng, ARRAY_LEN(ls)), series = pb_begin(expected, 1);
+    bool dropped;
+    for (size_t i = 0; i < n; i++) {
+        ls[i] = (struct label){ str_of(&"abcde"[i], 1), str_of(text, 1 + 10 * rng_below(rng, variety)) };
+        out_label_write(expected, ls[i].name, ls[i].value);
+    }
+    series_table_put(&f->table, &(struct tail_series){ ref, { ls, n } }, 1);
+    for (uint64_t left = variety % 2 ? 1 : 1 + rng_below(rng, 3); left; left--) {
+        double v = values[rng_below(rng, ARRAY_LEN(values))];
+        int64_t t = rng_below(rng, 8) ? NOW : (int64_t)rng_below(rng, 400) - 100;
+        size_t sample = pb_begin(expected, 2);
+        pb_write_f64(expected, 1, v);
+        pb_write_i64(expected, 2, t);
+        pb_end(expected, sample);
+        out_batch_float(f->batch, series_table_get(&f->table, ref, &dropped), t, v);
+    }
+    pb_end(expected, series);
+}
+
+static void copies_and_literals_decode_to_the_plain_message(void **state)
+{
+    struct fixture f;
+    struct rng rng;
+    struct message_result r;
+    uint64_t ref = 0;
+    (void)state;
+    begin(&f);
+    rng_seed(&rng, 1);
+    for (uint32_t variety = 1; variety < 40; variety++) {
+        struct buf plain = { 0 }, expected = { 0 };
+        out_batch_reset(f.batch);
+        f.batch->number = variety;
+        for (int i = 0; i < 700; i++)
+            add_random(&f, &rng, ++ref, variety, &expected);
+        write_v1(&f, INT64_MIN, &plain, &r);
+        assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
+        assert_int_equal(r.sent.of[OUT_FLOAT], f.batch->n);
+        buf_deinit(&plain);
+        buf_deinit(&expected);
+    }
+    end(&f);
+}
+
+static void a_reference_may_go_to_another_series_while_the_first_waits(void **state)
+{
+    struct fixture f;
+    (void)state;
+    begin(&f);
+    struct out_series *first = add_series(&f, 1, "first");
+    assert_true(str_eq(out_series_name(f.texts, add_series(&f, 1, "second")), STR("second")));
+    assert_true(str_eq(out_series_name(f.texts, first), STR("first")));
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -207,6 +268,8 @@ int main(void)
         cmocka_unit_test(a_series_that_changes_its_kind_stays_in_order),
         cmocka_unit_test(what_is_too_old_is_left_out_with_its_exemplars),
         cmocka_unit_test(symbols_stand_once_and_the_first_is_empty),
+        cmocka_unit_test(copies_and_literals_decode_to_the_plain_message),
+        cmocka_unit_test(a_reference_may_go_to_another_series_while_the_first_waits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -318,6 +318,43 @@ static void who_takes_over_leaves_no_gap_and_no_doubles(void **state)
     memory_storage_free(st);
 }
 
+/* A request of 2.0 with so many series that have no name but one long label. */
+static void assert_bomb_is_refused(size_t label_bytes, size_t series, const char *why)
+{
+    struct storage *st = memory_storage_new();
+    struct receiver *r = receiver_new(&(struct receiver_options){ .storage = st });
+    struct buf m = { 0 };
+    struct arena a;
+    struct write_answer answer;
+    pb_write_str(&m, 4, STR_EMPTY);
+    pb_write_str(&m, 4, STR("a"));
+    size_t at = pb_begin(&m, 4);
+    buf_fill(&m, 'x', label_bytes);
+    pb_end(&m, at);
+    for (size_t i = 0; i < series; i++) {
+        at = pb_begin(&m, 5);
+        pb_write_str(&m, 1, STR("\1\2"));
+        sample(&m, 1, NOW);
+        pb_end(&m, at);
+    }
+    arena_init(&a, ARENA_NO_LIMIT);
+    receiver_write(r, WRITE_V2, &a, buf_view(&m), NOW, &answer);
+    assert_int_equal(answer.status, 400);
+    assert_true(str_starts(answer.text, str_c(why)) && answer.text.n < 20000);
+    arena_deinit(&a);
+    buf_deinit(&m);
+    receiver_free(r);
+    memory_storage_free(st);
+}
+
+static void what_a_request_expands_to_is_bounded(void **state)
+{
+    (void)state;
+    assert_bomb_is_refused(100000, 1, "invalid metric name");
+    assert_bomb_is_refused(100000, 3000, "request too large");
+    assert_bomb_is_refused(REMOTE_LABEL_BYTES_MAX, 1, "labels too large");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -328,6 +365,7 @@ int main(void)
         cmocka_unit_test(what_can_be_kept_of_version_two_is_kept_and_the_rest_is_told),
         cmocka_unit_test(the_start_of_a_counter_is_a_zero_once),
         cmocka_unit_test(who_takes_over_leaves_no_gap_and_no_doubles),
+        cmocka_unit_test(what_a_request_expands_to_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

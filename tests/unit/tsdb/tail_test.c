@@ -110,44 +110,11 @@ static void what_was_cut_is_told_as_skipped(void **state)
     memfs_free(m);
 }
 
-static size_t samples_after_a_cut(uint32_t needed, uint64_t most)
-{
-    struct memfs *m = memfs_new();
-    struct tsdb *db;
-    struct tail *t;
-    struct err err = { 0 };
-    const _Atomic bool go_on = false;
-    struct tsdb_options o = { .fs = memfs_fs(m), .dir = STR("d"), .block_ms = 60000, .wal_segment_bytes = 32768, .seed = 7,
-                              .log_max_bytes = most };
-    assert_true(tsdb_open(&o, NOW, &db, &err));
-    const struct tail_place begin = tsdb_tail_end(db);
-    for (int i = 0; i < 6000; i++)
-        put(db, NOW + i * 100, i);
-    tsdb_need_log(db, needed);
-    tsdb_maintain(db, NOW + 600000, &go_on);
-    assert_true(tsdb_tail_open(db, &begin, &t, &err));
-    struct seen s = read_all(t);
-    assert_true(s.skipped == (s.samples < 6000));
-    tail_close(t);
-    tsdb_close(db);
-    memfs_free(m);
-    return s.samples;
-}
-
-static void the_log_is_kept_for_a_tail_that_needs_it_within_its_bound(void **state)
-{
-    (void)state;
-    assert_int_equal(samples_after_a_cut(0, 1u << 20), 6000);
-    assert_true(samples_after_a_cut(UINT32_MAX, 1u << 20) < 6000);
-    assert_true(samples_after_a_cut(0, 65536) < 6000);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_tail_goes_on_where_another_process_ended),
         cmocka_unit_test(what_was_cut_is_told_as_skipped),
-        cmocka_unit_test(the_log_is_kept_for_a_tail_that_needs_it_within_its_bound),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
