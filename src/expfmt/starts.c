@@ -1,4 +1,4 @@
-/* The lines of one metric are known by a hash of their labels, less the ending of the name and the bound of a bucket or quantile. */
+/* The lines of one metric are known by a hash of their labels, less the ending of the name, type, unit and the bound of a bucket or quantile. */
 #include "expfmt/starts.h"
 
 #include "expfmt/parse_int.h"
@@ -47,7 +47,7 @@ static bool identify(struct expfmt_starts *s, struct expfmt_parser *p, uint64_t 
     *is_created = !is_bare && str_ends(name, STR("_created"));
     *metric = str_hash(is_bare ? name : family_of(name), p->seed);
     for (size_t i = 0; i < ls.n; i++)
-        if (ls.v[i].value.n && !str_eq(ls.v[i].name, STR("__name__")) && !str_eq(ls.v[i].name, bound))
+        if (ls.v[i].value.n && !str_starts(ls.v[i].name, STR("__")) && !str_eq(ls.v[i].name, bound))
             *metric = str_hash(ls.v[i].value, str_hash(ls.v[i].name, *metric));
     return true;
 }

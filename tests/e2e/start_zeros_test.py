@@ -51,7 +51,7 @@ def starts_of_scrapes_and_of_otlp_become_zeros():
     exporter = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
     threading.Thread(target=exporter.serve_forever, daemon=True).start()
     store = Store(TOCSIN, scratch() + "/data", CONFIG % {"target": f"127.0.0.1:{exporter.server_port}"},
-                  extra=["--enable-feature=created-timestamp-zero-ingestion", "--web.enable-otlp-receiver"])
+                  extra=["--enable-feature=created-timestamp-zero-ingestion,type-and-unit-labels", "--web.enable-otlp-receiver"])
 
     def found(query, at):
         return store.get("/api/v1/query", query=query, time=at)["result"]
