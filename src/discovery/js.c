@@ -4,10 +4,26 @@
 #include "base/num.h"
 #include "base/utf8.h"
 
+#define TREE_BYTES_MAX ((size_t)512 << 20)
+
+/* About what jansson makes of it beside its texts: "{}," becomes 250 bytes. */
+static size_t tree_bytes(struct str text)
+{
+    static const uint8_t cost[256] = { ['{'] = 210, ['['] = 110, [','] = 40 };
+    size_t bytes = 0;
+    for (size_t i = 0; i < text.n; i++)
+        bytes += cost[(uint8_t)text.p[i]];
+    return bytes;
+}
+
 json_t *js_parse(struct str text, struct err *err)
 {
     json_error_t e;
     struct buf valid = { 0 };
+    if (text.n > TREE_BYTES_MAX / UINT8_MAX && tree_bytes(text) > TREE_BYTES_MAX) {
+        err_set(err, ERR_LIMIT, "the JSON would take more than %zu MiB of memory", TREE_BYTES_MAX >> 20);
+        return NULL;
+    }
     if (!utf8_valid(text)) { /* as Go: one bad byte does not cost the list */
         utf8_append_valid(&valid, text);
         text = buf_view(&valid);

@@ -3,7 +3,9 @@
  *
  * P1  `active` has each hash once; a repeated target counts with its last place, as upstream shows it.
  * P2  The lists are exchanged under the lock; hooks are called outside of it, stops first, so that a flapping target's old
- *     scrape ends before the new one begins. */
+ *     scrape ends before the new one begins.
+ * P3  In Kubernetes each job is shown all pods and keeps a few. A group of which the job dropped every target is not relabeled again
+ *     until it or the job changes. */
 #include "scrape/scrape.h"
 
 #include "base/log.h"
@@ -18,6 +20,7 @@
 struct pool {
     struct scrape_job *job;
     const struct target_set *set;
+    bool *all_dropped; /* by group of the set */
     struct pool_target *active;
     size_t active_count;
     struct target_place *dropped;
@@ -45,6 +48,7 @@ static void pool_free(struct pool *l)
         target_release(l->active[i].target);
     mem_free(l->active);
     mem_free(l->dropped);
+    mem_free(l->all_dropped);
     target_set_release(l->set);
     scrape_job_release(l->job);
     mem_free(l);
@@ -139,6 +143,27 @@ static void look_at_target(struct sync *s, const struct target_set *set, struct 
     }
 }
 
+static void look_at_groups(struct sync *s, struct pool *l, const struct target_set *set, bool job_changed)
+{
+    struct map64 unwanted = { 0 }; /* P3, by address: the old set still holds them */
+    for (size_t g = 0; l->set && !job_changed && g < l->set->groups_count; g++)
+        if (l->all_dropped[g])
+            map64_put(&unwanted, (uintptr_t)l->set->groups[g], l);
+    l->all_dropped = mem_realloc_array(l->all_dropped, set->groups_count, sizeof *l->all_dropped);
+    for (size_t g = 0; g < set->groups_count; g++) {
+        const size_t n = set->groups[g]->targets_count, dropped_before = s->dropped_total;
+        const bool known = map64_get(&unwanted, (uintptr_t)set->groups[g]) != NULL;
+        for (struct target_place place = { u32_from_size(g), 0 }; place.at < n; place.at++) {
+            if (known)
+                drop_target(s, place);
+            else
+                look_at_target(s, set, place);
+        }
+        l->all_dropped[g] = s->dropped_total - dropped_before == n;
+    }
+    map64_deinit(&unwanted);
+}
+
 static void check_target_limit(struct scrape_pools *p, const struct pool *l)
 {
     uint64_t most = l->job->config->limits.targets;
@@ -173,10 +198,8 @@ static void sync_pool(struct scrape_pools *p, struct pool *l, const struct targe
     arena_init(&s.memory, ARENA_NO_LIMIT);
     for (size_t i = 0; i < l->active_count; i++)
         map64_put(&s.old, l->active[i].target->hash, &l->active[i]);
-    for (size_t g = 0; set && g < set->groups_count; g++) {
-        for (size_t i = 0; i < set->groups[g]->targets_count; i++)
-            look_at_target(&s, set, (struct target_place){ u32_from_size(g), u32_from_size(i) });
-    }
+    if (set)
+        look_at_groups(&s, l, set, before != NULL);
     struct pool_target *old = l->active;
     struct target_place *old_dropped = l->dropped;
     size_t old_count = l->active_count;

@@ -105,6 +105,28 @@ static void only_what_changes_is_told(void **state)
     expect(w, "");
 }
 
+static void what_was_dropped_is_looked_at_when_it_or_the_job_changes(void **state)
+{
+    struct world *w = *state;
+    static const char *const addresses[] = { "a:1", "b:1" };
+    static const struct str source = STR_INIT("__address__");
+    struct relabel_rule rule = { .source_labels = &source, .source_labels_count = 1, .has_regex = true, .regex_text = STR("a:1"),
+                                 .has_action = true, .action_text = STR("drop") };
+    struct scrape_config *c = config(w, "j");
+    struct err err;
+    assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
+    c->relabel = &rule;
+    c->relabel_count = 1;
+    apply(w, c);
+    discover(w, "j", addresses, 1);
+    discover(w, "j", addresses + 1, 1);
+    discover(w, "j", addresses, 1);
+    expect(w, "+b:1 -b:1 ");
+    apply(w, config(w, "j"));
+    expect(w, "+a:1 ");
+    relabel_rule_deinit(&rule);
+}
+
 static void a_reload_keeps_what_it_can(void **state)
 {
     struct world *w = *state;
@@ -177,6 +199,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CLAIM(only_what_changes_is_told),
+        CLAIM(what_was_dropped_is_looked_at_when_it_or_the_job_changes),
         CLAIM(a_reload_keeps_what_it_can),
         CLAIM(targets_are_relabeled_limited_and_shown),
     };
