@@ -626,8 +626,8 @@ static bool port_alone(struct str text, uint16_t *port)
     return true;
 }
 
-/* Spec 11: the flag; else the bound address if it is one; else the private address of the default route's interface; else,
- * if allowed, its public one. */
+/* Spec 11: the flag; else the bound address if it is one; else a private address of the machine; else,
+ * if allowed, a public one. */
 static bool choose_advertise(const struct gossip_io_options *o, struct gossip_addr bound, struct gossip_addr *out, struct err *err)
 {
     struct ip ip = ip_of(bound);

@@ -1,12 +1,13 @@
 /* Addresses of the machine's interfaces: getifaddrs and the kernel's routing tables, by go-sockaddr's rules.
  *
- * GetPrivateIP: of the interface that has the default route (IPv4's first, then IPv6's), the addresses that are up,
- * forwardable and private, IPv4 before IPv6; the first one. GetPublicIP: the same of those that are not private. */
+ * GetPrivateIP: of the addresses of all interfaces that are up, forwardable and private, the first by rank().
+ * GetPublicIP: the same of those that are not private. */
 #include "io/netif.h"
 
 #include "io/addr.h"
 
 #include <ifaddrs.h>
+#include <limits.h>
 #include <net/if.h>
 #include <stdio.h>
 #include <string.h>
@@ -64,26 +65,36 @@ static bool is_private(const struct ip *ip)
     return ip_is_private(ip) || (ip->n == 4 && ip->b[0] == 100 && (ip->b[1] & 0xc0) == 64);
 }
 
+/* Lower is better: on the default route's interface, then IPv4, then the larger network. */
+static unsigned rank(const struct ifaddrs *i, const struct ip *ip, const char *default_interface)
+{
+    struct addr mask;
+    unsigned prefix = 0;
+    if (i->ifa_netmask && addr_from_sockaddr(&mask, i->ifa_netmask))
+        for (size_t k = 0; k < mask.ip.n; k++)
+            prefix += (unsigned)__builtin_popcount(mask.ip.b[k]);
+    return (strcmp(i->ifa_name, default_interface) ? 512U : 0U) + (ip->n == 4 ? 0U : 256U) + prefix;
+}
+
 static bool pick(bool private_one, struct ip *out)
 {
-    char name[IF_NAMESIZE];
-    struct ifaddrs *list, *i;
-    bool found = false;
-    if (!(default_interface_v4(name) || default_interface_v6(name)) || getifaddrs(&list) != 0)
+    char name[IF_NAMESIZE] = "";
+    struct ifaddrs *list;
+    unsigned best = UINT_MAX;
+    if (!default_interface_v4(name))
+        (void)default_interface_v6(name);
+    if (getifaddrs(&list) != 0)
         return false;
-    for (unsigned family_bytes = 4; family_bytes <= 16 && !found; family_bytes += 12) {
-        for (i = list; i && !found; i = i->ifa_next) {
-            struct addr a;
-            if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || strcmp(i->ifa_name, name) != 0 ||
-                !addr_from_sockaddr(&a, i->ifa_addr) || a.ip.n != family_bytes || !forwardable(&a.ip) ||
-                is_private(&a.ip) != private_one)
-                continue;
-            *out = a.ip;
-            found = true;
-        }
+    for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
+        struct addr a;
+        if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !addr_from_sockaddr(&a, i->ifa_addr) || !forwardable(&a.ip) ||
+            is_private(&a.ip) != private_one || rank(i, &a.ip, name) >= best)
+            continue;
+        best = rank(i, &a.ip, name);
+        *out = a.ip;
     }
     freeifaddrs(list);
-    return found;
+    return best != UINT_MAX;
 }
 
 bool netif_private_ip(struct ip *ip)

@@ -9,7 +9,7 @@
 
 #include <stdbool.h>
 
-/* The first private (RFC 6890) address of the interface that has the default route; GetPrivateIP(). False: none. */
+/* A private (RFC 6890) address, if possible of the interface that has the default route; GetPrivateIP(). False: none. */
 MUST_CHECK bool netif_private_ip(struct ip *ip);
 /* The same for addresses that are not private; GetPublicIP(). */
 MUST_CHECK bool netif_public_ip(struct ip *ip);
