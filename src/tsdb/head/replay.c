@@ -494,6 +494,8 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
         ok = wal_reader_next(&reader, &bytes, &got, &own);
         if (reader.segment != segment && times != &r->h->checkpoint_times)
             show_current(r, reader.segment);
+        if (ok && (reader.segment != segment || !got) && r->h->o.replay)
+            log_info("WAL segment loaded", LOG_STR("dir", dir), LOG_INT("segment", segment), LOG_INT("maxSegment", last));
         if (ok && got && !record_decode(&r->record, bytes, &own)) {
             ok = false;
             reader.record_end = segment == reader.segment ? before : 0;
