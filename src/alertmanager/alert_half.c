@@ -38,7 +38,7 @@ static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct alert_half_stats, build_info, "alertmanager_build_info",
            "A metric with a constant '1' value labeled by version, revision, branch, goversion from which alertmanager was "
            "built, and the goos and goarch for the build.",
-           "branch=HEAD,goarch=amd64,goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_ALERTMANAGER),
+           "branch=HEAD,goarch=" VERSION_ARCH ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_ALERTMANAGER),
     METRIC(GAUGE, struct alert_half_stats, reload_ok, "alertmanager_config_last_reload_successful",
            "Whether the last configuration reload attempt was successful."),
     METRIC(GAUGE, struct alert_half_stats, reload_time, "alertmanager_config_last_reload_success_timestamp_seconds",

@@ -84,7 +84,7 @@ void app_version_block(struct buf *out, struct str name, const char *commit)
     buf_printf(out, "  %-18s %s\n", "build user:", "");
     buf_printf(out, "  %-18s %s\n", "build date:", "");
     buf_printf(out, "  %-18s %s\n", "go version:", "none (C11, " __VERSION__ ")");
-    buf_printf(out, "  %-18s %s\n", "platform:", "linux/amd64");
+    buf_printf(out, "  %-18s %s\n", "platform:", "linux/" VERSION_ARCH);
     buf_printf(out, "  %-18s %s\n", "tags:", "alertmanager " VERSION_OF_ALERTMANAGER ", prometheus " VERSION_OF_PROMETHEUS);
 }
 

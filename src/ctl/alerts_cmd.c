@@ -9,6 +9,7 @@
 
 #define FINGERPRINT_SHOWN 8    /* enough for --alert to find one among some thousands */
 #define COMPARED_MAX      500  /* alerts whose labels are compared, each with each */
+#define SHARED_BYTES_MIN  6    /* fewer are not worth leaving out */
 
 bool alerts_read_labels(struct ctl *c, struct json_reader *r, struct labels *out)
 {
@@ -139,52 +140,87 @@ static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
     ctl_table_write(&t, &c->out);
 }
 
-/* Do all alerts of this name have this label, with this value? */
-static bool is_common(const struct shown_alert *v, size_t n, struct str alertname, const struct label *l)
+/* Do all alerts of this name have this label with this value? If not, *shared is how many bytes all of their values begin with. */
+static bool is_common(const struct shown_alert *v, size_t n, struct str alertname, const struct label *l, size_t *shared)
 {
-    for (size_t i = 0; i < n; i++)
-        if (str_eq(map_value(v[i].labels, STR("alertname")), alertname) && !str_eq(map_value(v[i].labels, l->name), l->value))
-            return false;
-    return true;
+    bool common = n <= COMPARED_MAX;
+    *shared = common ? l->value.n : 0;
+    for (size_t i = 0; n <= COMPARED_MAX && i < n; i++) {
+        if (!str_eq(map_value(v[i].labels, STR("alertname")), alertname))
+            continue;
+        struct str other = map_value(v[i].labels, l->name);
+        size_t same = 0;
+        while (same < *shared && same < other.n && other.p[same] == l->value.p[same])
+            same++;
+        *shared = same;
+        common = common && str_eq(other, l->value);
+    }
+    return common;
 }
 
-/* The labels but for the name: first those that tell the alert from others of its name, since the end may be cut off. */
-static struct str telling_labels(struct ctl *c, const struct shown_alert *v, size_t n, const struct shown_alert *a)
+/* Pods and hosts differ at the end of long names: the words of the first `shared` bytes give way. */
+static void write_value_end(struct buf *out, struct str value, size_t shared)
 {
-    struct buf text = { 0 };
+    while (shared && str_find_byte(STR("-_./: "), value.p[shared - 1]) == STR_NPOS)
+        shared--;
+    if (shared >= SHARED_BYTES_MIN) {
+        buf_c(out, "…");
+        value = str_from(value, shared);
+    }
+    buf_str(out, value);
+}
+
+enum room { ROOM_AMPLE, ROOM_TIGHT };
+
+/* The labels but for the name: first those that tell the alert from others of its name, since the end may be cut off. Returns how many
+ * runes these are. */
+static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n, const struct shown_alert *a, enum room room)
+{
+    struct buf telling = { 0 }, rest = { 0 };
     struct str name = map_value(a->labels, STR("alertname"));
-    bool compare = n <= COMPARED_MAX;
-    for (int common = 0; common < 2; common++)
-        for (size_t i = 0; i < a->labels.n; i++) {
-            const struct label *l = &a->labels.v[i];
-            if (str_eq(l->name, STR("alertname")) || (compare ? is_common(v, n, name, l) : false) != (common == 1))
-                continue;
-            buf_printf(&text, "%s%.*s=%.*s", text.n ? " " : "", STR_ARG(l->name), STR_ARG(l->value));
-        }
-    struct str s = arena_str(c->arena, buf_view(&text));
-    buf_deinit(&text);
-    return s;
+    for (size_t i = 0, shared; i < a->labels.n; i++) {
+        const struct label *l = &a->labels.v[i];
+        if (str_eq(l->name, STR("alertname")))
+            continue;
+        struct buf *to = is_common(v, n, name, l, &shared) ? &rest : &telling;
+        buf_printf(to, "%s%.*s=", to->n ? " " : "", STR_ARG(l->name));
+        write_value_end(to, l->value, to == &telling && room == ROOM_TIGHT ? shared : 0);
+    }
+    size_t runes = utf8_count(buf_view(&telling)) + (telling.n && rest.n);
+    buf_printf(&telling, "%s%.*s", telling.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
+    ctl_table_cell(t, buf_view(&telling));
+    buf_deinit(&telling);
+    buf_deinit(&rest);
+    return runes;
 }
 
-/* On a terminal: no two alerts look alike, and a line is a line. */
-static void print_for_people(struct ctl *c, const struct shown_alert *v, size_t n)
+/* On a terminal: no two alerts look alike, and a line is a line. Where there is no room for both, the summary gives way to the labels. */
+static void print_for_people(struct ctl *c, const struct shown_alert *v, size_t n, enum room room)
 {
     static const struct str heads[] = { STR_INIT("Alertname"), STR_INIT("Alert"),  STR_INIT("State"),
                                         STR_INIT("Starts At"), STR_INIT("Labels"), STR_INIT("Summary") };
+    enum { LABELS_COLUMN = 4 };
     struct ctl_table t;
-    ctl_table_init(&t, c->arena, ARRAY_LEN(heads));
-    for (size_t i = 0; i < ARRAY_LEN(heads); i++)
+    size_t *telling = arena_alloc_array(c->arena, n, sizeof *telling);
+    ctl_table_init(&t, c->arena, room == ROOM_AMPLE ? ARRAY_LEN(heads) : LABELS_COLUMN + 1);
+    for (size_t i = 0; i < t.columns; i++)
         ctl_table_cell(&t, heads[i]);
     for (size_t i = 0; i < n; i++) {
         ctl_table_cell(&t, map_value(v[i].labels, STR("alertname")));
         ctl_table_cell(&t, utf8_prefix(v[i].fingerprint, FINGERPRINT_SHOWN));
         ctl_table_cell(&t, v[i].state);
         ctl_table_date(c, &t, &v[i].starts_at);
-        ctl_table_cell(&t, telling_labels(c, v, n, &v[i]));
-        ctl_table_cell(&t, map_value(v[i].annotations, STR("summary")));
+        telling[i] = labels_cell(&t, v, n, &v[i], room);
+        if (room == ROOM_AMPLE)
+            ctl_table_cell(&t, map_value(v[i].annotations, STR("summary")));
     }
-    ctl_table_fit(&t, 4, ctl_terminal_columns(c));
-    ctl_table_write(&t, &c->out);
+    bool fits = ctl_table_fit(&t, room == ROOM_AMPLE ? LABELS_COLUMN : 0, ctl_terminal_columns(c));
+    for (size_t i = 0; fits && i < n; i++)
+        fits = utf8_count(t.cells[(i + 1) * t.columns + LABELS_COLUMN]) >= telling[i];
+    if (fits || room == ROOM_TIGHT)
+        ctl_table_write(&t, &c->out);
+    else
+        print_for_people(c, v, n, ROOM_TIGHT);
 }
 
 static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
@@ -206,14 +242,18 @@ static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
     ctl_table_write(&t, &c->out);
 }
 
-void alerts_print_table(struct ctl *c, struct shown_alert *v, size_t n)
+void alerts_sort(struct shown_alert *v, size_t n)
 {
     if (n > 1)
         qsort(v, n, sizeof *v, by_start);
+}
+
+void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n)
+{
     if (str_eq(c->f.output, STR("extended")))
         print_extended(c, v, n);
     else if (ctl_terminal_columns(c))
-        print_for_people(c, v, n);
+        print_for_people(c, v, n, ROOM_AMPLE);
     else
         print_simple(c, v, n);
 }
@@ -229,6 +269,9 @@ bool alerts_print(struct ctl *c, struct str body)
     }
     if (!alerts_read(c, body, &v, &n))
         return false;
+    alerts_sort(v, n);
+    if (ctl_terminal_columns(c))
+        alerts_explain(c, v, n);
     alerts_print_table(c, v, n);
     return true;
 }
@@ -241,6 +284,26 @@ void alerts_filter_query(struct ctl *c, struct buf *q)
         buf_c(q, "&filter=");
         http_query_escape(q, texts.v[i]);
     }
+}
+
+void alerts_matchers_query(const struct matchers *ms, struct buf *q)
+{
+    struct buf text = { 0 };
+    for (size_t i = 0; i < ms->n; i++) {
+        buf_reset(&text);
+        matcher_write(&text, &ms->v[i]);
+        buf_c(q, "&filter=");
+        http_query_escape(q, buf_view(&text));
+    }
+    buf_deinit(&text);
+}
+
+struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a)
+{
+    struct matchers ms = { .v = arena_alloc_array(c->arena, a->labels.n, sizeof *ms.v), .n = a->labels.n };
+    for (size_t i = 0; i < ms.n; i++)
+        ms.v[i] = (struct matcher){ .op = MATCH_EQ, .name = a->labels.v[i].name, .value = a->labels.v[i].value };
+    return ms;
 }
 
 int ctl_alert_query(void *program)

@@ -4,6 +4,7 @@
 #include "base/num.h"
 
 #include <stdlib.h>
+#include <unistd.h>
 
 struct member {
     struct str address, name;
@@ -65,6 +66,39 @@ static int by_address(const void *a, const void *b)
     return port_x < port_y ? -1 : port_x > port_y;
 }
 
+static void warn_of_replica(struct ctl *c, struct json_reader *r)
+{
+    struct str key, address = STR_EMPTY, trouble;
+    while (jr_member(r, &key))
+        if (str_eq(key, STR("troubles")) && jr_array(r))
+            while (jr_element(r) && jr_str(r, &trouble))
+                ctl_warn(c, arena_printf(c->arena, "%.*s %.*s", STR_ARG(address), STR_ARG(trouble)));
+        else if (!(str_eq(key, STR("address")) ? jr_str(r, &address) : jr_skip(r)))
+            return;
+}
+
+/* "ready" says that a member has stopped waiting for the others, not that it found them. A tocsin knows more; an Alertmanager has no
+ * such path. */
+static void warn_of_troubles(struct ctl *c)
+{
+    struct err kept = c->err;
+    struct str body, key;
+    struct json_reader r;
+    bool known = ctl_api_ok(c, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster", &body);
+    c->err = kept;
+    if (!known)
+        return;
+    json_reader_init(&r, body, c->arena);
+    if (!jr_object(&r))
+        return;
+    while (jr_member(&r, &key))
+        if (str_eq(key, STR("replicas")) && jr_array(&r))
+            while (jr_element(&r) && jr_object(&r))
+                warn_of_replica(c, &r);
+        else if (!jr_skip(&r))
+            return;
+}
+
 int ctl_cluster_show(void *program)
 {
     struct ctl *c = program;
@@ -81,6 +115,8 @@ int ctl_cluster_show(void *program)
                 break;
     if (!jr_finish(&r, &c->err))
         return ctl_fail(c);
+    if (isatty(2) || c->f.verbose)
+        warn_of_troubles(c);
     if (str_eq(c->f.output, STR("json"))) {
         buf_str(&c->out, cluster);
         buf_byte(&c->out, '\n');

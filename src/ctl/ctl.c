@@ -3,11 +3,14 @@
 
 #include "base/log.h"
 #include "base/utf8.h"
+#include "base/version.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
 #include "promql/promql.h"
 #include "yaml/doc.h"
 
+#include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -297,7 +300,7 @@ static void version_block(struct ctl *c)
 {
     buf_printf(&c->out, "%s, version %s (branch: HEAD, revision: %s)\n", c->name, TOCSIN_VERSION, c->commit);
     buf_printf(&c->out, "  %-18s\n  %-18s\n  %-18s %s\n  %-18s %s\n  %-18s %s\n", "build user:", "build date:", "go version:",
-               "none", "platform:", "linux/amd64", "tags:", "tocsin");
+               "none", "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
 }
 
 static const char promtool_essay[] = "Tooling for the Prometheus monitoring system.";
@@ -382,11 +385,11 @@ static const struct command *both_programs(struct arena *a)
     return program;
 }
 
-static const char *program_name(const char *path)
+const char *ctl_name(const char *path)
 {
     const char *slash = strrchr(path, '/');
     const char *name = slash ? slash + 1 : path;
-    return strcmp(name, "amtool") == 0 || strcmp(name, "promtool") == 0 ? name : "tocsinctl";
+    return strcmp(name, "amtool") == 0 || strcmp(name, "promtool") == 0 || strcmp(name, "tocsinctl") == 0 ? name : NULL;
 }
 
 /* promtool's commands print their errors themselves, bare; what is wrong with the command line is its parser's to say. */
@@ -405,14 +408,19 @@ int ctl_main(int argc, char **argv, const char *commit)
     struct arena arena;
     struct defaults defaults = { .count = 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct ctl c = { .name = argc > 0 ? program_name(argv[0]) : "tocsinctl", .commit = commit, .arena = &arena };
+    (void)signal(SIGPIPE, SIG_IGN);
+    const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
+    struct ctl c = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
     bool is_promtool = strcmp(c.name, "promtool") == 0;
     c.program = is_promtool ? &promtool_program : both_programs(&arena);
     log_configure(LOG_WARN, LOG_LOGFMT);
     int code = run_verb(&c, &defaults, argc, argv);
     ctl_client_free(&c);
-    fwrite(c.out.p ? c.out.p : "", 1, c.out.n, stdout);
-    fflush(stdout);
+    ctl_progress_erase(&c);
+    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE && code == 0) { /* a backup of silences on a full disk */
+        err_errno(&c.err, errno, "write /dev/stdout");
+        code = 1;
+    }
     if (c.err.code != ERR_NONE && code != 0)
         say_error(&c);
     buf_deinit(&c.out);

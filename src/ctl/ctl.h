@@ -11,6 +11,7 @@
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/utf8.h"
 #include "ctl/flag.h"
 #include "http/message.h"
 #include "json/reader.h"
@@ -20,6 +21,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdio.h>
 
 /* Of promtool's verbs alone. */
 struct promtool_flags {
@@ -91,13 +93,31 @@ struct ctl {
     struct ctl_client *client;
     enum matcher_mode mode;
     unsigned promql_features; /* enum promql_features, of --enable-feature */
+    struct {
+        const char *what; /* NULL: none is on the screen */
+        int percent;
+    } progress;
 };
 
+const char *ctl_name(const char *path); /* its last part, if that is one of the three names; else NULL */
 int ctl_main(int argc, char **argv, const char *commit); /* commit: of this build, for --version */
 
 /* Always 1, so that `return ctl_fail(c)` reads well; the text is in c->err. */
 int ctl_fail(struct ctl *c);
 struct wire_time ctl_now(void);
+
+/* ---- the screen (terminal.c) ---- */
+
+bool ctl_is_control(rune r);
+/* Control characters but for tab and line break as \u001b, invalid bytes as U+FFFD. */
+void ctl_escape_controls(struct buf *out, struct str text);
+/* In one write, flushed; escaped if it goes to a terminal. False: errno says why. Any thread. */
+bool ctl_write(FILE *to, struct str text);
+void ctl_warn(struct ctl *c, struct str text);
+/* How far long work is, from 0 to 1, on a line of stderr that is redrawn; only on a terminal, and not with --quiet. `what` must stay.
+ * Who prints meanwhile erases it first. */
+void ctl_progress(struct ctl *c, const char *what, double part);
+void ctl_progress_erase(struct ctl *c);
 
 /* ---- tables of text (table.c): columns two runes wider than their widest cell, the last one padded too; a tab or a line break
  * in a cell moves columns as in amtool ---- */
@@ -112,8 +132,9 @@ struct ctl_table {
 void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns);
 void ctl_table_cell(struct ctl_table *t, struct str s); /* copied; row by row */
 void ctl_table_write(const struct ctl_table *t, struct buf *out);
-/* Shortens cells from the last column on, until a line has at most `width` runes; the first `whole` columns stay as they are. */
-void ctl_table_fit(struct ctl_table *t, size_t whole, size_t width);
+/* Shortens cells from the last column on, until a line has at most `width` runes; the first `whole` columns stay as they are.
+ * False: that was not enough. */
+bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width);
 /* The columns of the terminal that a simple table goes to; 0: to a pipe, and what reads it expects amtool's. */
 size_t ctl_terminal_columns(const struct ctl *c);
 

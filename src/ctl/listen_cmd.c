@@ -105,8 +105,7 @@ static void handle(void *arg, struct http_exchange *x)
         } else {
             show_notification(&own, &h, buf_view(&alerts), &out);
         }
-        fwrite(out.p, 1, out.n, stdout);
-        fflush(stdout);
+        (void)ctl_write(stdout, buf_view(&out));
         http_response_text(&x->response, 200, STR("text/plain"), STR_EMPTY);
         count_down(l);
     }

@@ -98,6 +98,7 @@ static bool import(struct backfill *b)
     for (wall_ms block = b->start / BLOCK_MS * BLOCK_MS; ok && block <= b->end; block += BLOCK_MS) {
         struct buf text = { 0 };
         wall_ms last = block + BLOCK_MS - 1;
+        ctl_progress(b->ctl, "evaluating rules", (double)(block - b->start) / (double)(b->end - b->start));
         ok = ask_all(b, block > b->start ? block : b->start, last < b->end ? last : b->end, &text);
         if (ok && text.n) {
             buf_c(&text, "# EOF\n");

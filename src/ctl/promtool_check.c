@@ -16,8 +16,7 @@
 void promtool_complain(struct ctl *c, const char *fmt, ...)
 {
     va_list ap;
-    fwrite(c->out.p ? c->out.p : "", 1, c->out.n, stdout);
-    fflush(stdout);
+    (void)ctl_write(stdout, buf_view(&c->out));
     buf_reset(&c->out);
     va_start(ap, fmt);
     vfprintf(stderr, fmt, ap);
@@ -240,7 +239,8 @@ struct str promtool_server(struct ctl *c, struct str url)
 static int check_server(struct ctl *c, const char *path)
 {
     struct ctl_answer answer;
-    struct str url = promtool_server(c, c->f.p.server);
+    bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) && !command_line_given(c->line, STR("url"));
+    struct str url = promtool_server(c, as_amtool ? c->f.urls.v[0] : c->f.p.server);
     c->f.timeout_ns = INT64_C(10000000000);
     if (!ctl_get(c, url, "GET", str_c(path), STR_EMPTY, &answer))
         return ctl_fail(c);

@@ -2,7 +2,6 @@
  * silent; what they differ in is said on stderr, so that stdout stays what one server would have answered. */
 #include "ctl/ctl.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #define ANSWER_MS       5000 /* the others' answers are not kept back longer by one that is gone */
@@ -99,8 +98,8 @@ static void compare(struct view *v, const struct item *same, size_t n)
         k += here;
     }
     if (text.n && v->differences++ < DIFFERENCES_MAX)
-        fprintf(stderr, "%s: warning: replicas differ: %.*s %.*s: %.*s\n", v->c->name, STR_ARG(same[0].key), STR_ARG(same[0].name),
-                STR_ARG(buf_view(&text)));
+        ctl_warn(v->c, arena_printf(v->c->arena, "replicas differ: %.*s %.*s: %.*s", STR_ARG(same[0].key), STR_ARG(same[0].name),
+                                    STR_ARG(buf_view(&text))));
     buf_deinit(&text);
 }
 
@@ -120,7 +119,7 @@ static struct str merge(struct view *v)
     }
     buf_byte(&out, ']');
     if (v->differences > DIFFERENCES_MAX)
-        fprintf(stderr, "%s: warning: replicas differ in %zu more\n", v->c->name, v->differences - DIFFERENCES_MAX);
+        ctl_warn(v->c, arena_printf(v->c->arena, "replicas differ in %zu more", v->differences - DIFFERENCES_MAX));
     struct str body = arena_str(v->c->arena, buf_view(&out));
     buf_deinit(&out);
     return body;
@@ -142,9 +141,11 @@ static bool ask(struct view *v, struct str path, const char *shown, const char *
             ctl_api_wait(c);
         struct err err = asked[i]->err;
         v->answered[i] = asked[i]->ok && ctl_answer_ok(&asked[i]->answer, "GET", path, shown, operation, &err);
+        if (v->answered[i] && !any)
+            ctl_use_server(c, i); /* for what the verb asks next */
         any = any || v->answered[i];
         if (!v->answered[i]) {
-            fprintf(stderr, "%s: warning: no answer from %.*s: %s\n", c->name, STR_ARG(v->urls[i]), err.text);
+            ctl_warn(c, arena_printf(c->arena, "no answer from %.*s: %s", STR_ARG(v->urls[i]), err.text));
             c->err = err;
         } else if (!add_items(v, asked[i]->answer.body, i)) {
             return false;

@@ -2,7 +2,6 @@
 #include "ctl/alerts_int.h"
 #include "ctl/silences_int.h"
 
-#include "http/url.h"
 #include "model/matcher_json.h"
 
 #include <stdio.h>
@@ -33,18 +32,12 @@ static struct str user_name(struct arena *a)
 /* The alerts that these matchers mute now, whatever mutes them already; the server does the matching. */
 static bool get_muted(struct ctl *c, const struct matchers *ms, struct str *body)
 {
-    struct buf q = { 0 }, text = { 0 };
+    struct buf q = { 0 };
     buf_c(&q, "/alerts?active=true");
-    for (size_t i = 0; i < ms->n; i++) {
-        buf_reset(&text);
-        matcher_write(&text, &ms->v[i]);
-        buf_c(&q, "&filter=");
-        http_query_escape(&q, buf_view(&text));
-    }
+    alerts_matchers_query(ms, &q);
     buf_c(&q, "&inhibited=true&silenced=true&unprocessed=true");
     struct str path = arena_str(c->arena, buf_view(&q));
     buf_deinit(&q);
-    buf_deinit(&text);
     return ctl_api_ok(c, "GET", path, STR_EMPTY, "/alerts", "getAlerts", body);
 }
 
@@ -62,7 +55,7 @@ void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go
         return;
     bool later = wire_time_cmp(start->t, ctl_now()) > 0;
     if (n == 0 && !later)
-        fprintf(stderr, "%s: warning: the silence mutes no alert now\n", c->name);
+        ctl_warn(c, STR("the silence mutes no alert now"));
     else
         fprintf(stderr, "%s: %s %zu %s now\n", c->name, later ? "begins later; its matchers hold for" : "mutes", n, n == 1 ? "alert" : "alerts");
 }
@@ -87,9 +80,7 @@ static bool match_one_alert(struct ctl *c, struct matchers *out)
     }
     if (!found)
         return err_set(&c->err, ERR_NOT_FOUND, "--alert: no alert has the fingerprint '%.*s'", STR_ARG(wanted));
-    out->v = arena_alloc_array(c->arena, found->labels.n, sizeof *out->v);
-    for (size_t i = 0; i < found->labels.n; i++)
-        out->v[out->n++] = (struct matcher){ .op = MATCH_EQ, .name = found->labels.v[i].name, .value = found->labels.v[i].value };
+    *out = alerts_matchers(c, found);
     return true;
 }
 

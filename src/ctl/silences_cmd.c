@@ -104,7 +104,8 @@ static bool read_silences(struct ctl *c, struct str body, struct shown_silence *
 
 /* ---- printing ---- */
 
-static void matchers_cell(struct ctl_table *t, const struct shown_silence *s, bool braces)
+/* On a terminal an alert's name stands bare, as it is typed: little more has room there. */
+static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown_silence *s, bool braces)
 {
     struct buf b = { 0 };
     if (braces)
@@ -112,7 +113,11 @@ static void matchers_cell(struct ctl_table *t, const struct shown_silence *s, bo
     for (size_t i = 0; i < s->matchers_count; i++) {
         if (i)
             buf_byte(&b, braces ? ',' : ' ');
-        matcher_write(&b, &s->matchers[i]);
+        const struct matcher *m = &s->matchers[i];
+        if (i == 0 && m->op == MATCH_EQ && m->value.n && str_eq(m->name, STR("alertname")) && ctl_terminal_columns(c))
+            buf_str(&b, m->value);
+        else
+            matcher_write(&b, m);
     }
     if (braces)
         buf_byte(&b, '}');
@@ -152,7 +157,7 @@ static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
         qsort(v, n, sizeof *v, by_end);
     for (size_t i = 0; i < n; i++) {
         ctl_table_cell(&t, v[i].id);
-        matchers_cell(&t, &v[i], wide);
+        matchers_cell(c, &t, &v[i], wide);
         if (wide)
             ctl_table_date(c, &t, &v[i].starts_at);
         ctl_table_date(c, &t, &v[i].ends_at);
@@ -393,6 +398,7 @@ static void import_fail(struct silence_import *im, struct str raw, const struct 
 {
     struct shown_silence s = { .id = STR_EMPTY };
     (void)read_silence(im->c, raw, &s);
+    ctl_progress_erase(im->c);
     fprintf(stderr, "Error adding silence id='%.*s': %s\n", STR_ARG(s.id), why->text);
     im->failed++;
 }
@@ -477,8 +483,10 @@ int ctl_silence_import(void *program)
     } else if (jr_array(&r)) {
         /* Connected even for an empty list: who asks hears of a missing URL or a version that differs. */
         ok = ctl_connect(c);
-        while (ok && jr_element(&r) && jr_raw(&r, &raw))
+        while (ok && jr_element(&r) && jr_raw(&r, &raw)) {
             import_one(&im, raw);
+            ctl_progress(c, "importing silences", (double)r.at / (double)text.n);
+        }
         import_wait(&im, true);
     }
     if (ok && !jr_finish(&r, &why))

@@ -39,16 +39,19 @@ void ctl_table_cell(struct ctl_table *t, struct str s)
 /* What a table on a terminal has to fit, and what is left of a cell that has to give way. */
 #define CELL_RUNES_MIN 12
 
-/* Bytes that move the cursor, or more, are shown as blanks. */
+/* Control characters are shown as blanks. */
 static struct str one_line(struct arena *a, struct str s)
 {
     char *text = arena_alloc(a, s.n + 1);
-    for (size_t i = 0; i < s.n; i++)
-        text[i] = (unsigned char)s.p[i] < ' ' || s.p[i] == 0x7f ? ' ' : s.p[i];
+    for (size_t i = 0, size; i < s.n; i += size)
+        if (ctl_is_control(utf8_decode(str_from(s, i), &size)))
+            memset(text + i, ' ', size);
+        else
+            memcpy(text + i, s.p + i, size);
     return (struct str){ text, s.n };
 }
 
-void ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
+bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
 {
     size_t widths[CTL_COLUMNS_MAX] = { 0 }, total = 0;
     for (size_t i = 0; i < t->count; i++) {
@@ -66,6 +69,7 @@ void ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
     for (size_t i = 0; i < t->count; i++)
         if (utf8_count(t->cells[i]) > widths[i % t->columns])
             t->cells[i] = arena_printf(t->arena, "%.*s…", STR_ARG(utf8_prefix(t->cells[i], widths[i % t->columns] - 1)));
+    return total <= width;
 }
 
 struct line {

@@ -15,6 +15,7 @@ struct tsdb_verb_out {
     struct buf *buf;
     bool (*flush)(void *arg, struct buf *buf, struct err *err); /* writes and empties it */
     void *arg;
+    void (*progress)(void *arg, const char *what, double part); /* how far, from 0 to 1; may be NULL */
 };
 
 /* list [-r]: a table of blocks. */

@@ -233,6 +233,7 @@ bool tsdb_verb_analyze(struct fs *fs, const struct tsdb_analyze *o, struct tsdb_
 struct import {
     struct fs *fs;
     const struct tsdb_backfill *o;
+    struct tsdb_verb_out *out;
     struct expfmt_parser parser;
     struct label *custom;
     size_t custom_count;
@@ -240,7 +241,21 @@ struct import {
     struct arena arena; /* labels of a line */
     int64_t block_ms;
     wall_ms now; /* of the next block's name */
+    double ranges, ranges_done; /* of block_ms each; the input is read once for its times, then once for each */
+    size_t entries;
 };
+
+static bool next_entry(struct import *im, enum expfmt_entry *e, struct err *err)
+{
+    if (im->out->progress && im->entries++ % SAMPLES_A_BATCH == 0 && im->o->input.n) {
+        double read = (double)im->parser.at / (double)im->o->input.n;
+        if (im->ranges > 0)
+            im->out->progress(im->out->arg, "writing blocks", (im->ranges_done + read) / im->ranges);
+        else
+            im->out->progress(im->out->arg, "reading", read);
+    }
+    return expfmt_next(&im->parser, e, err);
+}
 
 /* The largest block length of 2 h, 6 h, 18 h ... that is not above what was asked for. */
 static int64_t block_length(int64_t asked)
@@ -258,7 +273,7 @@ static bool find_times(struct import *im, int64_t *mint, int64_t *maxt, struct e
     *maxt = INT64_MIN;
     expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->o->input);
     while (e != EXPFMT_END) {
-        if (!expfmt_next(&im->parser, &e, err))
+        if (!next_entry(im, &e, err))
             return err_wrap(err, "getting min and max timestamp: next");
         if (e != EXPFMT_SERIES)
             continue;
@@ -304,7 +319,7 @@ static bool append_range(struct import *im, struct tsdb_builder *b, int64_t t, i
     expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->o->input);
     im->parser.keep_bounds = true; /* what was stored under "10" is found under "10" again */
     while (e != EXPFMT_END) {
-        if (!expfmt_next(&im->parser, &e, err)) {
+        if (!next_entry(im, &e, err)) {
             append_rollback(a);
             return err_wrap(err, "parse");
         }
@@ -335,7 +350,7 @@ static bool append_range(struct import *im, struct tsdb_builder *b, int64_t t, i
     return append_commit(a, err) || err_wrap(err, "commit");
 }
 
-static bool make_block(struct import *im, int64_t t, int64_t *next, bool *header, struct tsdb_verb_out *out, struct err *err)
+static bool make_block(struct import *im, int64_t t, int64_t *next, bool *header, struct err *err)
 {
     struct tsdb_block_info info;
     /* Twice as long as the block: an appender takes nothing older than half a block before the newest sample. */
@@ -352,7 +367,7 @@ static bool make_block(struct import *im, int64_t t, int64_t *next, bool *header
     if (!ok) {
         err_wrap(err, "flush");
     } else if (info.ulid.n && !im->o->quiet) {
-        write_blocks(out->buf, &info, 1, *header, im->o->human);
+        write_blocks(im->out->buf, &info, 1, *header, im->o->human);
         *header = false;
     }
     arena_deinit(&a);
@@ -374,17 +389,18 @@ static bool custom_labels(struct import *im, struct err *err)
 
 bool tsdb_verb_create_blocks(struct fs *fs, const struct tsdb_backfill *o, struct tsdb_verb_out *out, struct err *err)
 {
-    struct import im = { .fs = fs, .o = o, .block_ms = block_length(o->max_block_ms), .now = o->now };
+    struct import im = { .fs = fs, .o = o, .out = out, .block_ms = block_length(o->max_block_ms), .now = o->now };
     int64_t mint = 0, maxt = 0, next = INT64_MIN;
     bool header = true;
     rng_seed(&im.rng, o->seed);
     arena_init(&im.arena, ARENA_NO_LIMIT);
     bool ok = custom_labels(&im, err) && find_times(&im, &mint, &maxt, err) && fs_mkdir_all(fs, o->dir, err);
-    for (int64_t t = im.block_ms * (mint / im.block_ms); ok && t <= maxt; t += im.block_ms) {
+    im.ranges = (double)(maxt / im.block_ms - mint / im.block_ms + 1);
+    for (int64_t t = im.block_ms * (mint / im.block_ms); ok && t <= maxt; t += im.block_ms, im.ranges_done++) {
         if (next != INT64_MIN && next >= t + im.block_ms)
             continue; /* nothing in this range */
         next = INT64_MAX;
-        ok = make_block(&im, t, &next, &header, out, err) && tsdb_verb_flush(out, false, err);
+        ok = make_block(&im, t, &next, &header, err) && tsdb_verb_flush(out, false, err);
         if (!ok)
             err_wrap(err, "process blocks");
     }

@@ -12,15 +12,20 @@
 
 static bool write_out(void *arg, struct buf *buf, struct err *err)
 {
-    (void)arg;
-    bool ok = fwrite(buf->p ? buf->p : "", 1, buf->n, stdout) == buf->n;
+    ctl_progress_erase(arg);
+    bool ok = ctl_write(stdout, buf_view(buf));
     buf_reset(buf);
     return ok || err_set(err, ERR_IO, "write /dev/stdout: failed");
 }
 
+static void show_progress(void *arg, const char *what, double part)
+{
+    ctl_progress(arg, what, part);
+}
+
 static struct tsdb_verb_out output(struct ctl *c)
 {
-    return (struct tsdb_verb_out){ .buf = &c->out, .flush = write_out };
+    return (struct tsdb_verb_out){ .buf = &c->out, .flush = write_out, .arg = c, .progress = show_progress };
 }
 
 /* The i-th argument, or the default. */

@@ -114,8 +114,10 @@ static void draw(struct buf *out, struct str now, struct str screen, size_t line
     for (rest = screen; rest.n && str_split(&rest, '\n', &line); number++) {
         if (left_out && number == 1)
             buf_printf(out, "... %zu more\n", left_out);
-        if (number == 0 || number > left_out)
-            buf_printf(out, "%.*s\n", STR_ARG(line));
+        if (number == 0 || number > left_out) {
+            ctl_escape_controls(out, line);
+            buf_byte(out, '\n');
+        }
     }
     buf_c(out, "\033[?7h");
 }
@@ -221,6 +223,7 @@ static bool ask_alerts(struct ctl *c, struct items *out)
     for (size_t i = 0; i < n; i++)
         out->v[i] = (struct item){ .key = v[i].fingerprint, .value = v[i].state, .raw = v[i].raw,
                                    .text = alerts_map_text(c, v[i].labels) };
+    alerts_sort(v, n);
     alerts_print_table(c, v, n);
     out->screen = take_output(c);
     return true;

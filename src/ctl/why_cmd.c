@@ -1,7 +1,63 @@
-/* alert why: the server's account of an alert's way, for people. */
+/* The server's account of an alert's way, for people: in full by `alert why`, in a word in the table of alerts. */
 #include "ctl/alerts_int.h"
 
 #include "base/utf8.h"
+
+/* A table asks once for each alert: for the newest, which stay on the screen, and no longer than a person waits for a list. */
+#define EXPLAINED_MAX 100
+#define EXPLAIN_MS    5000
+
+struct step {
+    struct str name, text;
+    bool known, ok;
+};
+
+struct account {
+    struct str answer, steps; /* steps: JSON */
+    struct labels labels;
+};
+
+static bool next_step(struct json_reader *r, struct step *s)
+{
+    struct str key;
+    *s = (struct step){ .name = STR_EMPTY, .text = STR_EMPTY };
+    if (!jr_element(r) || !jr_object(r))
+        return false;
+    while (jr_member(r, &key)) {
+        bool read = str_eq(key, STR("step"))   ? jr_str(r, &s->name)
+                    : str_eq(key, STR("text")) ? jr_str(r, &s->text)
+                    : str_eq(key, STR("ok"))   ? (s->known = jr_peek(r) == JR_BOOL) ? jr_bool(r, &s->ok) : jr_skip(r)
+                                               : jr_skip(r);
+        if (!read)
+            return false;
+    }
+    return !r->failed;
+}
+
+static bool next_account(struct ctl *c, struct json_reader *r, struct account *a)
+{
+    struct str key;
+    *a = (struct account){ .answer = STR_EMPTY, .steps = STR("[]") };
+    if (!jr_element(r) || !jr_object(r))
+        return false;
+    while (jr_member(r, &key)) {
+        bool read = str_eq(key, STR("answer"))   ? jr_str(r, &a->answer)
+                    : str_eq(key, STR("labels")) ? alerts_read_labels(c, r, &a->labels)
+                    : str_eq(key, STR("steps"))  ? jr_raw(r, &a->steps)
+                                                 : jr_skip(r);
+        if (!read)
+            return false;
+    }
+    return !r->failed;
+}
+
+/* Takes the query over. */
+static bool ask(struct ctl *c, struct buf *query, struct str *body)
+{
+    struct str path = arena_printf(c->arena, "/tocsin/why?%.*s", STR_ARG(buf_view(query)));
+    buf_deinit(query);
+    return ctl_api_ok(c, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", body);
+}
 
 /* Labels, comments and the answers of receivers are strangers' texts: none may steer the terminal, or forge a line. */
 static void print_line(struct ctl *c, struct str text)
@@ -16,50 +72,17 @@ static void print_line(struct ctl *c, struct str text)
     buf_byte(&c->out, '\n');
 }
 
-static bool print_step(struct ctl *c, struct json_reader *r)
+static void print_account(struct ctl *c, const struct account *a)
 {
-    struct str key, name = STR_EMPTY, text = STR_EMPTY;
-    bool ok = false, known = false;
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        bool read = str_eq(key, STR("step"))   ? jr_str(r, &name)
-                    : str_eq(key, STR("text")) ? jr_str(r, &text)
-                    : str_eq(key, STR("ok"))   ? (known = jr_peek(r) == JR_BOOL) ? jr_bool(r, &ok) : jr_skip(r)
-                                               : jr_skip(r);
-        if (!read)
-            return false;
-    }
-    buf_printf(&c->out, "  %s %-9.*s ", !known ? "." : ok ? "+" : "x", STR_ARG(name));
-    print_line(c, text);
-    return !r->failed;
-}
-
-static bool print_account(struct ctl *c, struct json_reader *r)
-{
-    struct str key, answer = STR_EMPTY;
-    struct labels labels = { 0 };
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        if (str_eq(key, STR("answer"))) {
-            if (!jr_str(r, &answer))
-                return false;
-            print_line(c, answer);
-        } else if (str_eq(key, STR("labels"))) {
-            if (!alerts_read_labels(c, r, &labels))
-                return false;
-            buf_c(&c->out, "  ");
-            print_line(c, alerts_map_text(c, labels));
-        } else if (str_eq(key, STR("steps")) && jr_array(r)) {
-            while (jr_element(r))
-                if (!print_step(c, r))
-                    return false;
-        } else if (!jr_skip(r)) {
-            return false;
-        }
-    }
-    return !r->failed;
+    struct json_reader r;
+    struct step s;
+    print_line(c, a->answer);
+    buf_c(&c->out, "  ");
+    print_line(c, alerts_map_text(c, a->labels));
+    json_reader_init(&r, a->steps, c->arena);
+    if (jr_array(&r))
+        while (next_step(&r, &s))
+            print_line(c, arena_printf(c->arena, "  %s %-9.*s %.*s", !s.known ? "." : s.ok ? "+" : "x", STR_ARG(s.name), STR_ARG(s.text)));
 }
 
 int ctl_alert_why(void *program)
@@ -68,11 +91,9 @@ int ctl_alert_why(void *program)
     struct buf q = { 0 };
     struct str body;
     struct json_reader r;
-    buf_c(&q, "/tocsin/why?");
+    struct account a;
     alerts_filter_query(c, &q);
-    struct str path = arena_str(c->arena, buf_view(&q));
-    buf_deinit(&q);
-    if (!ctl_api_ok(c, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", &body))
+    if (!ask(c, &q, &body))
         return ctl_fail(c);
     if (str_eq(c->f.output, STR("json"))) {
         buf_str(&c->out, body);
@@ -80,7 +101,53 @@ int ctl_alert_why(void *program)
     }
     json_reader_init(&r, body, c->arena);
     if (jr_array(&r))
-        while (jr_element(&r) && print_account(c, &r))
-            ;
+        while (next_account(c, &r, &a))
+            print_account(c, &a);
     return jr_finish(&r, &c->err) ? 0 : ctl_fail(c);
+}
+
+static struct str in_a_word(struct ctl *c, const struct account *a)
+{
+    struct json_reader r;
+    struct step s;
+    bool grouped = false, has_integration = false;
+    json_reader_init(&r, a->steps, c->arena);
+    if (jr_array(&r))
+        while (next_step(&r, &s)) {
+            bool sent = str_eq(s.name, STR("sent"));
+            if (s.known && !s.ok && (sent || str_eq(s.name, STR("muted by"))))
+                return sent ? STR("failing") : STR("muted");
+            grouped = grouped || str_eq(s.name, STR("group"));
+            has_integration = has_integration || sent;
+        }
+    return grouped && !has_integration ? STR("to nobody") : STR("active");
+}
+
+static bool explain(struct ctl *c, struct shown_alert *alert)
+{
+    struct buf q = { 0 };
+    struct str body;
+    struct json_reader r;
+    struct account a;
+    struct matchers ms = alerts_matchers(c, alert);
+    alerts_matchers_query(&ms, &q);
+    if (!ask(c, &q, &body))
+        return false;
+    json_reader_init(&r, body, c->arena);
+    if (jr_array(&r))
+        while (next_account(c, &r, &a))
+            if (a.labels.n == alert->labels.n) /* others have these labels and more */
+                alert->state = in_a_word(c, &a);
+    return true;
+}
+
+void alerts_explain(struct ctl *c, struct shown_alert *v, size_t n)
+{
+    struct err kept = c->err;
+    size_t asked = 0;
+    ctl_client_hurry(c, EXPLAIN_MS);
+    for (size_t i = n; i-- > 0;)
+        if (str_eq(v[i].state, STR("active")) && (asked++ == EXPLAINED_MAX || !explain(c, &v[i])))
+            break;
+    c->err = kept;
 }

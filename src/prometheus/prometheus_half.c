@@ -71,7 +71,7 @@ static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct prometheus_half_stats, build_info, "prometheus_build_info",
            "A metric with a constant '1' value labeled by version, revision, branch, goversion from which prometheus was "
            "built, and the goos and goarch for the build.",
-           "branch=HEAD,goarch=amd64,goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
+           "branch=HEAD,goarch=" VERSION_ARCH ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
     METRIC(GAUGE, struct prometheus_half_stats, reload_ok, "prometheus_config_last_reload_successful",
            "Whether the last configuration reload attempt was successful."),
     METRIC(GAUGE, struct prometheus_half_stats, reload_time, "prometheus_config_last_reload_success_timestamp_seconds",

@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """tocsinctl as a person on call uses it: several replicas as one, acknowledging, what a silence mutes, tables that fit the terminal."""
+import contextlib
 import fcntl
+import json
 import os
 import re
 import struct
 import subprocess
 import termios
 
-from harness import TOCSINCTL, Server, alert, free_port, get_json, main, post_alerts, run, wait_for
+from harness import TOCSINCTL, Server, alert, free_port, get_json, main, post_alerts, run, scratch, silence, wait_for
 
 CONFIG = "route: {receiver: all, group_wait: 1h}\nreceivers: [{name: all}]\n"
 
@@ -24,11 +26,14 @@ def on_a_terminal(columns, *argv):
     master, slave = os.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     with subprocess.Popen([TOCSINCTL, *argv], stdout=slave, stderr=slave, stdin=subprocess.DEVNULL) as program:
-        assert program.wait(20) == 0
-    os.close(slave)
-    text = os.read(master, 65536).decode()
+        os.close(slave)
+        text = b""
+        with contextlib.suppress(OSError):  # how a terminal says that the other end is closed
+            while piece := os.read(master, 65536):
+                text += piece
+        assert program.wait(60) == 0, text
     os.close(master)
-    return text.replace("\r\n", "\n").splitlines()
+    return text.decode().split("\r\n")[:-1]
 
 
 def a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
@@ -72,8 +77,8 @@ def an_acknowledgement_ends_with_the_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     code, out, err = ctl([s], "alert", "ack", "PodCrashing", "pod=web-1", "-a", "ann")
-    silence = get_json(s.port, "/api/v2/silence/" + out.strip())
-    assert code == 0 and silence["annotations"] == {"until": "resolved"} and silence["createdBy"] == "ann", err
+    made = get_json(s.port, "/api/v2/silence/" + out.strip())
+    assert code == 0 and made["annotations"] == {"until": "resolved"} and made["createdBy"] == "ann", err
 
 
 def replicas_are_one_view_and_their_differences_are_named():
@@ -95,7 +100,77 @@ def replicas_are_one_view_and_their_differences_are_named():
     assert code == 1 and "cannot be repeated" in err, err
 
 
+def pods_that_differ_at_the_end_of_long_names_are_told_apart():
+    s = Server(CONFIG)
+    ends = ("x2k9f", "x8h2q", "zz81b")
+    post_alerts(s.port, *(alert("KubeDeploymentReplicasMismatchForTooLong", {"namespace": "shop", "pod": "checkout-service-7d9f8b6c5d-" + end},
+                                {"summary": "Pod is crash looping."}) for end in ends))
+    for columns in (70, 80, 120, 200):
+        lines = on_a_terminal(columns, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert")
+        assert all(len(line) <= columns for line in lines) and all(end in "".join(lines) for end in ends), lines
+
+
+def an_alert_that_nobody_hears_of_says_so():
+    s = Server("""
+route:
+  receiver: down
+  group_by: [alertname]
+  group_wait: 0s
+  routes:
+  - {matchers: [alertname=Dropped], receiver: "null"}
+  - {matchers: [alertname=Night], mute_time_intervals: [always]}
+  - {matchers: [alertname=Soon], group_wait: 1h}
+time_intervals: [{name: always, time_intervals: [{}]}]
+receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0.1:1"}]}]
+""")
+    states = {"Dropped": "to nobody", "Night": "muted", "Soon": "active", "Down": "failing"}
+    post_alerts(s.port, *map(alert, states))
+
+    def shown():
+        lines = on_a_terminal(80, f"--alertmanager.url=http://127.0.0.1:{s.port}", "--alertmanager.url=http://127.0.0.1:1", "alert")
+        return dict(re.findall(r"^(\w+) +[0-9a-f]{8}  (.+?)  ", "\n".join(lines), re.M))
+    wait_for("each has its state", lambda: shown() == states, 60, 0.2)
+    assert ctl([s], "alert")[1].count("active") == 4, "a pipe gets amtool's"
+
+
+def a_replica_that_never_met_its_peer_says_so():
+    s = Server(CONFIG, cluster=f"127.0.0.1:{free_port()}", extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"])
+    wait_for("the warning", lambda: "has never reached 1 of its peers" in ctl([s], "-v", "cluster")[2], 60, 0.2)
+    assert ctl([s], "cluster")[::2] == (0, "") and ctl([s], "check", "healthy")[0] == 0
+
+
+def a_label_cannot_command_the_terminal():
+    s = Server(CONFIG)
+    post_alerts(s.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
+    for verb in ("alert", "alert -o extended", "alert -o json", "alert why Evil", "alert watch --count=1 -o extended"):
+        shown = "".join(on_a_terminal(200, f"--alertmanager.url=http://127.0.0.1:{s.port}", *verb.split()))
+        assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
+
+
+def a_backup_to_a_full_disk_fails():
+    url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
+    with open("/dev/full", "r+b") as full:
+        done = subprocess.run([TOCSINCTL, url, "silence", "-o", "json"], stdout=full, stderr=subprocess.PIPE, timeout=60)
+    assert done.returncode == 1 and b"no space left" in done.stderr, done.stderr
+
+
+def long_work_shows_how_far_it_is():
+    url, folder = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
+    samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
+    for text, verb, more, what in ((json.dumps([silence({"a": str(i)}) for i in range(4)]), "silence import", url, "importing silences"),
+                                   (samples, "tsdb create-blocks-from openmetrics", folder + "/blocks", "writing blocks")):
+        with open(folder + "/input", "w", encoding="ascii") as f:
+            f.write(text)
+        argv = [*verb.split(), folder + "/input", more]
+        shown = "".join(on_a_terminal(80, *argv))
+        steps = [int(n) for n in re.findall(what + r": (\d+)%\r\x1b\[K", shown)]
+        assert len(steps) >= 3 and steps == sorted(steps) and len(steps) == shown.count(what), shown
+        assert run([TOCSINCTL, *argv])[::2] == (0, "")
+
+
 if __name__ == "__main__":
     main([a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others, a_silence_says_when_it_mutes_nothing,
           a_silence_by_fingerprint_mutes_that_alert_alone, an_acknowledgement_ends_with_the_alert,
-          replicas_are_one_view_and_their_differences_are_named])
+          replicas_are_one_view_and_their_differences_are_named, pods_that_differ_at_the_end_of_long_names_are_told_apart,
+          an_alert_that_nobody_hears_of_says_so, a_replica_that_never_met_its_peer_says_so, a_label_cannot_command_the_terminal,
+          a_backup_to_a_full_disk_fails, long_work_shows_how_far_it_is])

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cmd/commit.h"
+#include "ctl/ctl.h"
 #include "ctl/flag.h"
 #include "io/clock_io.h"
 #include "io/signals.h"
@@ -47,9 +48,10 @@ static const struct stand_in *called_as(const char *path)
 static bool place_of_service(void *arg, struct str flag, struct str *value)
 {
     (void)arg;
-    const char *variable = str_eq(flag, STR("config.file"))    ? "TOCSIN_CONFIG_FILE"
-                           : str_eq(flag, STR("storage.path")) ? "TOCSIN_STORAGE_PATH"
-                                                               : NULL;
+    const char *variable = str_eq(flag, STR("config.file"))         ? "TOCSIN_CONFIG_FILE"
+                           : str_eq(flag, STR("storage.path"))      ? "TOCSIN_STORAGE_PATH"
+                           : str_eq(flag, STR("storage.tsdb.path")) ? "TOCSIN_STORAGE_TSDB_PATH"
+                                                                    : NULL;
     const char *text = variable ? getenv(variable) : NULL;
     if (text)
         *value = str_c(text);
@@ -111,6 +113,8 @@ int main(int argc, char **argv)
     struct err err = { 0 };
     enum log_level level;
     enum log_format format;
+    if (argc > 0 && ctl_name(argv[0])) /* the image has this program alone, under every name */
+        return ctl_main(argc, argv, TOCSIN_COMMIT);
     mem_return_large();
     signals_block();
     const struct role *role = argc > 1 ? role_find(str_c(argv[1])) : NULL;

@@ -2,10 +2,7 @@
 #include "cmd/commit.h"
 #include "ctl/ctl.h"
 
-#include <signal.h>
-
 int main(int argc, char **argv)
 {
-    (void)signal(SIGPIPE, SIG_IGN);
     return ctl_main(argc, argv, TOCSIN_COMMIT);
 }
