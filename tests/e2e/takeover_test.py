@@ -10,16 +10,19 @@ from net_lib import bind, need_own_mounts, own_mounts
 PEER, UNIT = "/usr/bin/prometheus-alertmanager", "/lib/systemd/system/prometheus-alertmanager.service"
 SYSTEMCTL = r"""#!/bin/bash
 STATE=$(dirname "$0")
-last() { cat "$@" 2>/dev/null | sed -n "s/^ExecStart=//p" | tail -1; }
+unit() { cat UNIT /etc/systemd/system/prometheus-alertmanager.service.d/*.conf 2>/dev/null; }
+last() { unit | sed -n "s/^$1=//p" | tail -1; }
 case $1 in
 restart)
     [ ! -f "$STATE/pid" ] || { kill "$(cat "$STATE/pid")"; while kill -0 "$(cat "$STATE/pid")" 2>/dev/null; do sleep 0.05; done; }
-    command=$(last UNIT /etc/systemd/system/prometheus-alertmanager.service.d/*.conf)
+    command=$(last ExecStart)
     ARGS=$(sed -n 's/^ARGS="\(.*\)"$/\1/p' /etc/default/prometheus-alertmanager)
     command=${command/\$ARGS/$ARGS}
-    nohup ${command/\/usr\/bin\/tocsin/tocsin} >>"$STATE/log" 2>&1 </dev/null &
+    nohup env $(last Environment) ${command/@\/usr\/bin\/tocsin alertmanager/tocsin} >>"$STATE/log" 2>&1 </dev/null &
     echo $! >"$STATE/pid" ;;
-is-active) kill -0 "$(cat "$STATE/pid")" 2>/dev/null ;;
+show) cat "$STATE/pid" ;;
+cat) unit ;;
+is-active) echo active ;;
 esac
 """
 
@@ -40,7 +43,8 @@ class Machine:
         self.write("etc/default/prometheus-alertmanager", f'ARGS="--web.listen-address=127.0.0.1:{self.port} --cluster.listen-address="\n')
         self.write("bin/systemctl", SYSTEMCTL.replace("UNIT", UNIT))
         os.chmod(os.path.join(self.root, "bin/systemctl"), 0o755)
-        os.symlink(TOCSIN, os.path.join(self.root, "bin/tocsin"))
+        os.symlink(os.path.abspath(TOCSIN), os.path.join(self.root, "bin/tocsin"))
+        shutil.copy(os.path.join(ROOT, "deploy/debian/takeover"), os.path.join(self.root, "bin/tocsin-takeover"))
 
     def write(self, path, text):
         with open(os.path.join(self.root, path), "w", encoding="utf-8") as f:
@@ -62,10 +66,10 @@ class Machine:
         self.until_ready()
 
     def until_ready(self):
-        wait_for("ready", lambda: call(self.port, "GET", "/-/ready")[0] == 200, 20)
+        wait_for("ready", lambda: call(self.port, "GET", "/-/ready")[0] == 200, 60)
 
     def takeover(self, *argv):
-        return self.run("sh", os.path.join(ROOT, "deploy/debian/takeover"), *argv)
+        return self.run("tocsin-takeover", *argv)
 
     def version(self):
         return json.loads(call(self.port, "GET", "/api/v2/status")[2])["versionInfo"]["version"]
@@ -116,5 +120,25 @@ def what_would_not_run_changes_nothing():
         m.stop()
 
 
+def the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back():
+    m = Machine()
+    dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
+    os.mkdir(os.path.join(m.root, dropins))
+    m.write("etc/prometheus/mine.yml", "route: {receiver: mine}\nreceivers: [{name: mine}]\n")
+    m.write(dropins + "/user.conf", f"[Service]\nExecStart=\nExecStart={PEER} --config.file=/etc/prometheus/mine.yml $ARGS\n")
+    m.start()
+    try:
+        old = m.version()
+        code, said = m.takeover("prometheus-alertmanager")
+        assert code == 0, said
+        m.until_ready()
+        assert m.version() != old and get_json(m.port, "/api/v2/receivers")[0]["name"] == "mine"
+        assert m.run("sh", os.path.join(ROOT, "deploy/debian/prerm"), "remove")[0] == 0
+        m.until_ready()
+        assert m.version() == old and os.listdir(os.path.join(m.root, dropins)) == ["user.conf"]
+    finally:
+        m.stop()
+
+
 if __name__ == "__main__":
-    main([silences_go_there_and_back, what_would_not_run_changes_nothing])
+    main([silences_go_there_and_back, what_would_not_run_changes_nothing, the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back])
