@@ -16,6 +16,14 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
 else()
   target_compile_options(tocsin_flags INTERFACE -O1 -g1)
 endif()
+if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
+  # As on amd64, where the tests run: char has a sign, and a * b + c is rounded twice, which compensated sums rely on.
+  target_compile_options(tocsin_flags INTERFACE -fsigned-char -ffp-contract=off)
+endif()
+if(TOCSIN_REPRODUCIBLE)
+  # gcc 12 hands only the second of these to the assembler.
+  target_compile_options(tocsin_flags INTERFACE -ffile-prefix-map=${PROJECT_SOURCE_DIR}=. -fdebug-prefix-map=${PROJECT_SOURCE_DIR}=.)
+endif()
 if(TOCSIN_SANITIZE)
   # gcc's own manual: with sanitizers on, its flow analysis finds uninitialised uses that are none.
   target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all

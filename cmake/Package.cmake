@@ -19,10 +19,13 @@ add_executable(gen_docs tools/gen_docs.c)
 target_link_libraries(gen_docs PRIVATE ${ALL_LIBRARIES})
 
 # A release (tools/release) carries the libraries that differ between distributions, and finds them wherever it is unpacked. The old kind of
-# path: the new one does not hold for what a library loads itself. Packed relocations are 0.4 MB less (glibc 2.36).
+# path: the new one does not hold for what a library loads itself.
 foreach(program tocsin tocsinctl)
   set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/../lib/tocsin")
-  target_link_options(${program} PRIVATE -Wl,--disable-new-dtags -Wl,-z,pack-relative-relocs)
+  target_link_options(${program} PRIVATE -Wl,--disable-new-dtags)
+  if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64") # 0.4 MB less; Debian 12's linker has it for no other
+    target_link_options(${program} PRIVATE -Wl,-z,pack-relative-relocs)
+  endif()
 endforeach()
 install(TARGETS tocsin tocsinctl RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(CODE "
@@ -41,14 +44,14 @@ install(DIRECTORY docs/ DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTE
 install(DIRECTORY deploy/mixin DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.yml")
 
 # The pages come from the programs' own tables of flags, at the time of installing, so that they cannot be old.
-set(PAGES_SCRIPT [[
+string(CONFIGURE [[
 function(write_from program flag file)
-    execute_process(COMMAND ${program} ${flag} OUTPUT_FILE ${file} RESULT_VARIABLE failed)
+    execute_process(COMMAND @CMAKE_CROSSCOMPILING_EMULATOR@ ${program} ${flag} OUTPUT_FILE ${file} RESULT_VARIABLE failed)
     if(failed)
         message(FATAL_ERROR "${program} ${flag}: ${failed}")
     endif()
 endfunction()
-]])
+]] PAGES_SCRIPT @ONLY)
 foreach(program tocsin tocsinctl)
   install(CODE "${PAGES_SCRIPT}
     write_from($<TARGET_FILE:${program}> --help-man ${PROJECT_BINARY_DIR}/${program}.1)
@@ -84,4 +87,5 @@ set(CPACK_DEBIAN_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA
   "${PROJECT_SOURCE_DIR}/deploy/debian/conffiles;${PROJECT_SOURCE_DIR}/deploy/debian/postinst;${PROJECT_SOURCE_DIR}/deploy/debian/prerm")
+set(CPACK_TOCSIN_SYSROOT "${CMAKE_SYSROOT}") # for tools/release
 include(CPack)

@@ -223,7 +223,7 @@ def start_with(arguments, config, answers, keys=""):
 
     def here(argument):
         argument = argument.replace("/run/keys", keys).replace("/etc/tocsin", folder).replace("/var/lib/tocsin", folder).replace("/data", folder)
-        argument = argument.replace("$(POD_IP)", "127.0.0.1")
+        argument = argument.replace("[$(POD_IP)]", "127.0.0.1")
 
         def port(m):
             return "127.0.0.1:%d" % ports.setdefault(m[1], free_port())
@@ -321,29 +321,7 @@ def sanitized():
         return b"__asan_init" in f.read()
 
 
-def a_release_is_the_same_twice_and_needs_only_glibc():
-    if sanitized():
-        raise Skip("a build with sanitizers")
-    if run(["git", "-C", ROOT, "rev-parse"])[0] != 0 or not shutil.which("cpack"):
-        raise Skip("needs git and cpack")
-    sums = []
-    for _ in range(2):
-        out = scratch()
-        code, said, err = run([os.path.join(ROOT, "tools", "release"), OPT.bin, out], timeout=200)
-        assert code == 0, said + err
-        sums.append(said)
-    assert sums[0] == sums[1] and run(["sha256sum", "-c", "SHA256SUMS"], cwd=out)[0] == 0, sums
-    archive, package = (line.split()[1] for line in said.splitlines())
-    assert "libre2" not in run(["dpkg-deb", "-f", os.path.join(out, package), "Depends"])[1], "it installs on one distribution only"
-    root = scratch()
-    assert run(["tar", "-C", root, "--strip-components=1", "-xzf", os.path.join(out, archive)])[0] == 0
-    for program in ("tocsin", "tocsinctl"):
-        loaded = run(["ldd", f"{root}/bin/{program}"])[1]
-        foreign = [line for line in loaded.splitlines() if root not in line and not re.search(r"linux-vdso|ld-linux|lib(c|m|resolv)\.so", line)]
-        assert "libcurl" in loaded and not foreign, foreign
-        assert run([f"{root}/bin/{program}", "--version"])[1].startswith(program)
-
-
+@functools.cache
 def image_tree():
     out = os.path.join(scratch(), "image")
     code, said, err = run([os.path.join(DEPLOY, "collect-libraries"), os.path.abspath(OPT.bin), out], timeout=120)
@@ -383,6 +361,7 @@ def the_image_is_small():
     if os.path.exists("/etc/ssl/certs/ca-certificates.crt"):
         sizes["certificates"] = os.path.getsize("/etc/ssl/certs/ca-certificates.crt")
     assert sum(sizes.values()) < IMAGE_BYTES_MAX, f"{sum(sizes.values()) / 1e6:.1f} MB"
+    print(f"     {sum(sizes.values()) / 1e6:.1f} MB")
 
 
 def the_mixin_is_valid_and_asks_for_metrics_that_exist():
@@ -415,5 +394,5 @@ def the_mixin_is_valid_and_asks_for_metrics_that_exist():
 if __name__ == "__main__":
     main([manifests_have_the_right_groups_and_fields, selectors_select_the_pods, ports_probes_and_volumes_fit_together,
           the_arguments_of_the_manifests_start_tocsin, the_unit_is_sound, the_command_of_the_unit_starts_and_tells_the_manager,
-          the_package_holds_what_it_should, a_release_is_the_same_twice_and_needs_only_glibc, the_image_is_complete, the_image_is_small,
+          the_package_holds_what_it_should, the_image_is_complete, the_image_is_small,
           the_mixin_is_valid_and_asks_for_metrics_that_exist])

@@ -8,6 +8,7 @@ import shutil
 from deploy_test import DEPLOY, IMAGE_BYTES_MAX, sanitized
 from harness import *
 from net_lib import bind, need_own_mounts, own_mounts
+from release_test import release
 
 SOURCES = "/etc/apt/sources.list.d/debian.sources"
 CLEAN = {"HOME": "/root", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
@@ -57,9 +58,7 @@ class Debian:
 
 
 def make_package():
-    folder = scratch()
-    code, out, err = run(["cpack", "--config", os.path.join(OPT.bin, "CPackConfig.cmake"), "-G", "DEB", "-B", folder], timeout=300)
-    assert code == 0, out[-2000:] + err[-2000:]
+    folder = release()
     return next(os.path.join(folder, f) for f in os.listdir(folder) if f.endswith(".deb"))
 
 
@@ -104,11 +103,13 @@ def instructions():
 
 
 def build_stage(debian, steps):
-    folder = "/"
+    folder, variables = "/", []
     for word, rest in steps:
         if word == "WORKDIR":
             folder = rest
             os.makedirs(debian.root + folder, exist_ok=True)
+        elif word == "ARG":
+            variables.append(rest)
         elif word == "COPY":
             assert rest == ". ."
             names = subprocess.run(["git", "ls-files", "-z", "-c", "-o", "--exclude-standard"], cwd=ROOT, capture_output=True, check=True).stdout
@@ -119,7 +120,7 @@ def build_stage(debian, steps):
         else:
             assert word == "RUN", word
             started = time.monotonic()
-            said = debian.must("/bin/sh", "-c", rest, folder=folder, timeout=3000)
+            said = debian.must("env", *variables, "/bin/sh", "-c", rest, folder=folder, timeout=3000)
             print(f"     RUN {rest[:60]}…  {time.monotonic() - started:.0f}s" + "".join(f"  ({l})" for l in said.splitlines() if "image: " in l))
 
 
@@ -157,7 +158,7 @@ def the_steps_of_the_dockerfile_make_a_small_image_that_runs():
         for status in (os.lstat(os.path.join(folder, name)) for name in files):
             sizes[status.st_ino] = status.st_size
     libraries = sum(os.path.getsize(os.path.join(f, n)) for f, _, names in os.walk(tree + "/usr/lib") for n in names)
-    programs = sum(os.path.getsize(os.path.join(tree, "usr/bin", n)) for n in os.listdir(tree + "/usr/bin"))
+    programs = os.path.getsize(tree + "/usr/bin/tocsin")
     print(f"     programs {programs / 1e6:.1f} MB + libraries {libraries / 1e6:.1f} MB; the image {sum(sizes.values()) / 1e6:.1f} MB")
     assert sum(sizes.values()) < IMAGE_BYTES_MAX
     shutil.copy(os.path.join(DEPLOY, "kubernetes", "base", "tocsin.yml"), tree + "/etc/tocsin/tocsin.yml")

@@ -1,0 +1,107 @@
+#!/usr/bin/env python3
+# build: release
+"""A release is whole, and each of its archives works wherever it is unpacked. `./dev release` ends with this and --dist FOLDER, where an
+archive for another processor runs under qemu; without it, a release is made of the build at hand."""
+import functools
+import glob
+import platform
+import re
+
+from deploy_test import sanitized
+from harness import *
+
+DIST = os.path.abspath(sys.argv[sys.argv.index("--dist") + 1]) if "--dist" in sys.argv else None
+PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}
+CONFIG = """
+route: {{receiver: hook, group_by: [alertname], group_wait: 0s}}
+receivers: [{{name: hook, webhook_configs: [{{url: "{url}"}}]}}]
+global: {{scrape_interval: 2s, evaluation_interval: 1s}}
+scrape_configs: [{{job_name: größe, static_configs: [{{targets: ["127.0.0.1:{port}"]}}]}}]
+rule_files: [{rules}]
+"""
+RULES = """groups: [{name: g, rules: [{alert: Seen, expr: 'up{job=~"gr.(ß|ss)e"}', annotations: {a: "{{ $labels.job | toUpper }}"}}]}]"""
+
+
+def make():
+    if sanitized():
+        raise Skip("a build with sanitizers")
+    if run(["git", "-C", ROOT, "rev-parse"])[0] != 0 or not shutil.which("cpack"):
+        raise Skip("needs git and cpack")
+    folder = scratch()
+    code, out, err = run([os.path.join(ROOT, "tools", "release"), folder, OPT.bin], timeout=400)
+    assert code == 0, out + err
+    return folder
+
+
+@functools.cache
+def release():
+    return DIST or make()
+
+
+def sums(folder):
+    with open(os.path.join(folder, "SHA256SUMS"), encoding="ascii") as f:
+        return f.read()
+
+
+@functools.cache
+def unpacked():
+    """{architecture: folder}"""
+    found = {}
+    for name, architecture in re.findall(r"(\S+-(\w+)\.tar\.gz)", sums(release())):
+        found[architecture] = scratch()
+        assert run(["tar", "-C", found[architecture], "--strip-components=1", "-xzf", os.path.join(release(), name)])[0] == 0
+    assert found
+    return found
+
+
+def packing_twice_gives_the_same_bytes():
+    assert sums(release()) == sums(make())
+
+
+def there_is_a_package_for_each_archive_and_the_sums_hold():
+    assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
+    for architecture in unpacked():
+        fields = run(["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]], cwd=release())[1]
+        assert f"Architecture: {architecture}\n" in fields and "libgnutls30" in fields, fields
+        assert "libre2" not in fields and "libunistring" not in fields, "it installs on one distribution only"
+
+
+def an_archive_needs_only_glibc_and_says_what_it_holds():
+    for architecture, root in unpacked().items():
+        headers = run(["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")])[1]
+        outside = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers)) - set(os.listdir(root + "/lib/tocsin"))
+        assert outside and all(re.match(r"ld-linux|lib(c|m|dl|pthread|resolv)\.so", name) for name in outside), outside
+        assert len(re.findall(r"\(RPATH\).*\[\$ORIGIN/\.\./lib/tocsin\]", headers)) == 2
+        if architecture == "arm64":  # some of its kernels have pages of 64 KiB
+            assert set(re.findall(r"LOAD .* (\w+)$", headers, re.M)) == {"0x10000"}
+        with open(root + "/lib/tocsin/sbom.cdx.json", encoding="utf-8") as f:
+            parts = {c["name"]: c["purl"] for c in json.load(f)["components"]}
+        assert "preact" in parts and f"arch={architecture}" in parts["libgnutls30"], parts
+
+
+def a_sample_becomes_a_notification_and_a_silence_survives_a_kill():
+    for architecture, root in unpacked().items():
+        processor = PROCESSORS[architecture]
+        through = [] if processor == platform.machine() else [f"qemu-{processor}", "-L", f"/usr/{processor}-linux-gnu"]
+        sink, port, folder = Sink(), free_port(), scratch()
+        for name, text in (("c.yml", CONFIG.format(url=sink.url, port=port, rules="r.yml")), ("r.yml", RULES)):
+            with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
+                f.write(text)
+        ctl = [*through, root + "/bin/tocsinctl", f"--alertmanager.url=http://127.0.0.1:{port}"]
+        os.symlink(root + "/bin/tocsin", folder + "/alertmanager")
+        argv = [*through, "./alertmanager", "--config.file=c.yml", f"--web.listen-address=127.0.0.1:{port}", "--cluster.listen-address="]
+        assert f"linux/{architecture}" in run([*ctl, "--version"])[1]
+        server = Process(argv, cwd=folder)
+        assert wait_for("a notification", sink.bodies, 120)[0]["commonAnnotations"] == {"a": "GRÖßE"}
+        code, made, err = run([*ctl, "silence", "add", "Seen", "-a", "ann", "-c", "x"])
+        assert code == 0, err
+        server.kill()
+        server = Process(argv, cwd=folder)
+        wait_for("the silence", lambda: get_json(port, "/api/v2/silence/" + made.strip()), 120)
+        assert server.stop(120) == 0
+        print(f"     {architecture}", *through[:1])
+
+
+if __name__ == "__main__":
+    main([there_is_a_package_for_each_archive_and_the_sums_hold, an_archive_needs_only_glibc_and_says_what_it_holds,
+          a_sample_becomes_a_notification_and_a_silence_survives_a_kill] + ([] if DIST else [packing_twice_gives_the_same_bytes]))
