@@ -3,15 +3,24 @@ FROM debian:12-slim AS build
 WORKDIR /src
 COPY . .
 RUN sed -i 's/^Types: deb$/Types: deb deb-src/' /etc/apt/sources.list.d/debian.sources && apt-get update -qq
-RUN ./dev setup build && apt-get install -y -qq --no-install-recommends dpkg-dev libnghttp2-dev libidn2-dev busybox && deploy/build-curl /opt/curl
+# --build-arg TOOLS= makes an image without a shell.
+ARG TOOLS=busybox
+RUN ./dev setup build && apt-get install -y -qq --no-install-recommends dpkg-dev libnghttp2-dev libidn2-dev $TOOLS && deploy/build-curl /opt/curl
+ARG REVISION=unknown
 RUN PKG_CONFIG_PATH=/opt/curl/lib/pkgconfig cmake -S . -B build/image -G Ninja -DCMAKE_BUILD_TYPE=Release \
-        -DTOCSIN_STATIC_CXX=ON -DCMAKE_BUILD_RPATH=/opt/curl/lib \
-    && ninja --quiet -C build/image tocsin tocsinctl && deploy/collect-libraries build/image /out
+        -DTOCSIN_STATIC_CXX=ON -DTOCSIN_COMMIT=$REVISION -DCMAKE_BUILD_RPATH=/opt/curl/lib \
+    && ninja --quiet -C build/image tocsin && deploy/collect-libraries build/image /out
 
 # Nothing but the programs, the libraries that they load, CA certificates, time zones, and a small shell.
 FROM scratch AS tree
 COPY --from=build /out/ /
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+ARG REVISION=unknown
+LABEL org.opencontainers.image.title="tocsin" \
+      org.opencontainers.image.description="An Alertmanager and a Prometheus in one small program" \
+      org.opencontainers.image.version="0.1.0" \
+      org.opencontainers.image.revision="$REVISION" \
+      org.opencontainers.image.licenses="Apache-2.0"
 USER 65534:65534
 EXPOSE 9093 9094/tcp 9094/udp 9090
 

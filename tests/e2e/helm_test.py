@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""The chart in its three shapes: it renders, its parts fit together, and every container starts with its own arguments and
+"""The chart and the overlays in their shapes: they render, their parts fit together, and every container starts with its own arguments and
 configuration. Needs helm; ./dev setup has it from conda-forge."""
+import functools
 import os
 import re
 import shutil
 
+import deploy_test
 from deploy_test import Reader, only
 from harness import ROOT, TOCSIN, TOCSINCTL, Process, Skip, call, free_port, main, run, scratch, wait_for
 
@@ -12,6 +14,7 @@ CHART = os.path.join(ROOT, "deploy", "helm", "tocsin")
 SHAPES = {"alerts": [], "single": ["--set", "replicas=1"]}
 for _name in ("both", "bucket"):
     SHAPES[_name] = ["-f", os.path.join(ROOT, "deploy", "helm", "shapes", _name + ".yaml")]
+OVERLAYS = ["overlays/both", "overlays/bucket"]
 
 
 def helm(*argv):
@@ -23,10 +26,13 @@ def helm(*argv):
     return out
 
 
-def rendered(shape):
+@functools.cache
+def rendered(shape, *more):
     """kubectl reads what helm wrote, and writes it in the one way that Reader knows."""
+    if shape in OVERLAYS:
+        return deploy_test.rendered(shape)
     folder = scratch()
-    for name, text in (("all.yaml", helm("template", "t", CHART, *SHAPES[shape])), ("kustomization.yaml", "resources: [all.yaml]\n")):
+    for name, text in (("all.yaml", helm("template", "t", CHART, *SHAPES[shape], *more)), ("kustomization.yaml", "resources: [all.yaml]\n")):
         with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
             f.write(text)
     code, out, err = run(["kubectl", "kustomize", folder], env={"HOME": scratch()})
@@ -40,16 +46,16 @@ def the_chart_is_clean_in_every_shape():
 
 
 def mounts_and_selectors_lead_somewhere():
-    for shape in SHAPES:
+    for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
         made = {(d["kind"], d["metadata"]["name"]) for d in documents}
         sets = [d for d in documents if d["kind"] == "StatefulSet"]
-        assert len(sets) == (4 if shape == "bucket" else 1)
+        assert len(sets) == (4 if shape.endswith("bucket") else 1)
         for one in sets:
             pod = one["spec"]["template"]
-            volumes = {v["name"] for v in pod["spec"]["volumes"]} | {v["metadata"]["name"] for v in one["spec"].get("volumeClaimTemplates", [])}
-            assert {m["name"] for m in pod["spec"]["containers"][0]["volumeMounts"]} == volumes, shape
-            for v in pod["spec"]["volumes"]:
+            volumes = {v["name"] for v in pod["spec"].get("volumes", [])} | {v["metadata"]["name"] for v in one["spec"].get("volumeClaimTemplates", [])}
+            assert {m["name"] for m in pod["spec"]["containers"][0].get("volumeMounts", [])} == volumes, shape
+            for v in pod["spec"].get("volumes", []):
                 assert "configMap" not in v or ("ConfigMap", v["configMap"]["name"]) in made
                 assert "secret" not in v or ("Secret", v["secret"]["secretName"]) in made
             assert one["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
@@ -58,6 +64,12 @@ def mounts_and_selectors_lead_somewhere():
             assert len(chosen) == 1, service["metadata"]["name"]
             ports = {p["name"] for p in chosen[0]["spec"]["template"]["spec"]["containers"][0]["ports"]}
             assert {p["targetPort"] for p in service["spec"]["ports"]} <= ports
+
+
+def no_default_is_merged_into_what_the_operator_wrote():
+    documents = rendered("alerts", "--set", "config.route.receiver=r,config.receivers[0].name=r")
+    assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {"route": {"receiver": "r"}, "receivers": [{"name": "r"}]}
+    assert "limits" not in deploy_test.container_of(rendered("both"))["resources"]
 
 
 def start(container, files):
@@ -69,7 +81,7 @@ def start(container, files):
             f.write(text)
 
     def here(argument):
-        argument = re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + folder + m[1], argument).replace("=/data", f"={folder}/data").replace("$(POD_IP)", "127.0.0.1")
+        argument = re.sub(r"=(/(?:data|etc|run)/)", lambda m: "=" + folder + m[1], argument).replace("=/data", f"={folder}/data").replace("[$(POD_IP)]", "127.0.0.1")
         if "peer=" in argument or "endpoint=" in argument:
             return argument
         return re.sub(r"=[\d.]*:(\d+)$", lambda m: "=127.0.0.1:%d" % ports.setdefault(int(m[1]), free_port()), argument)
@@ -82,7 +94,7 @@ def start(container, files):
 
 def every_container_starts_with_its_arguments():
     bucket = scratch()
-    for shape in SHAPES:
+    for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
         config = only(documents, "ConfigMap")["data"]
         code, out, err = run([TOCSINCTL, "check-config"], stdin=config["tocsin.yml"])
@@ -95,4 +107,5 @@ def every_container_starts_with_its_arguments():
 
 
 if __name__ == "__main__":
-    main([the_chart_is_clean_in_every_shape, mounts_and_selectors_lead_somewhere, every_container_starts_with_its_arguments])
+    main([the_chart_is_clean_in_every_shape, mounts_and_selectors_lead_somewhere, no_default_is_merged_into_what_the_operator_wrote,
+          every_container_starts_with_its_arguments])

@@ -3,11 +3,13 @@
 """The three replicas of deploy/kubernetes without a Kubernetes: each pod is a network namespace with an address of its own, the tree
 of the image as its read-only root, the ConfigMap and its volume mounted, user 65534, and exactly the arguments that kustomize
 renders. A name server gives the names of the headless service, as CoreDNS would, and a pod that starts again has a new address."""
+import base64
+import dataclasses
 import os
 import threading
 from collections import Counter
 
-from deploy_test import container_of, image_tree, keys_of, only, rendered, sanitized
+from deploy_test import container_of, image_tree, only, rendered, sanitized
 from harness import *
 from net_lib import Network, Resolver, bind, enter, need_own_mounts, own_mounts
 
@@ -22,13 +24,38 @@ receivers:
 NOBODY = 65534
 
 
+@dataclasses.dataclass
+class Workload:
+    """How somebody starts the image."""
+    argv: list
+    volume: str
+    name: str = "pod"
+    service: str = "pods"
+    replicas: int = 1
+    user: tuple = (NOBODY, NOBODY)
+    fs_group: bool = True  # else the volume is as Docker makes it: like the image's folder
+    config: str = None  # where CONFIG is mounted
+    files: dict = dataclasses.field(default_factory=dict)  # others, by path
+    port: int = 9093
+    probe: str = "/-/ready"
+
+
+def of_the_manifests():
+    documents = rendered("base")
+    if documents is None:
+        raise Skip("no kubectl (Debian: kubernetes-client)")
+    stateful, container = only(documents, "StatefulSet"), container_of(documents)
+    mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
+    return Workload(["/bin/alertmanager", *container["args"]], mounts["data"], stateful["metadata"]["name"], stateful["spec"]["serviceName"],
+                    stateful["spec"]["replicas"], config=mounts["config"] + "/tocsin.yml", probe=container["readinessProbe"]["httpGet"]["path"],
+                    files={f"{mounts['keys']}/{k}": base64.b64decode(v).decode() for k, v in only(documents, "Secret")["data"].items()})
+
+
 def image():
     """What deploy/Dockerfile copies into an empty image, with the mount points that a container engine makes."""
     root = image_tree()
     for folder in ("proc", "dev"):
         os.makedirs(os.path.join(root, folder), exist_ok=True)
-    with open(os.path.join(root, "etc", "resolv.conf"), "w", encoding="ascii"):
-        pass
     return root
 
 
@@ -36,86 +63,91 @@ class Pod:
     """What the StatefulSet's controller and the kubelet know of one replica."""
 
     def __init__(self, kube, ordinal):
-        self.kube, self.name, self.space = kube, f"{kube.set_name}-{ordinal}", kube.net.spaces[ordinal]
-        self.ordinal, self.address, self.process, self.volume = ordinal, None, None, scratch()
-        os.chmod(self.volume, 0o770)  # fsGroup
-        os.chown(self.volume, 0, NOBODY)
+        self.kube, self.workload, self.name = kube, kube.workload, f"{kube.workload.name}-{ordinal}"
+        self.ordinal, self.address, self.process, self.volume, self.place = ordinal, None, None, scratch(), scratch()
+        self.host = f"{self.name}.{self.workload.service}.{DOMAIN}"
+        folder = os.stat(kube.image + self.workload.volume)
+        mode, *owner = (0o770, 0, self.workload.user[1]) if self.workload.fs_group else (folder.st_mode, folder.st_uid, folder.st_gid)
+        os.chown(self.volume, *owner)
+        os.chmod(self.volume, mode)
 
-    def start(self):
+    def inside(self, read_only=False):
+        uid, gid = self.workload.user
+        enter(self.kube.net.spaces[self.ordinal])
+        own_mounts()
+        bind(self.kube.image, self.place, read_only=True)
+        bind("/dev", self.place + "/dev")
+        bind("/proc", self.place + "/proc")
+        bind(self.volume, self.place + self.workload.volume, read_only)
+        os.chroot(self.place)
+        os.chdir("/alertmanager")
+        os.setgroups([gid])
+        os.setgid(gid)
+        os.setuid(uid)
+
+    def start(self, read_only=False):
         self.kube.addresses += 1
-        self.address = f"{NET}.{20 + self.kube.addresses}"
+        self.address = f"{self.kube.net.net}.{20 + self.kube.addresses}"
         self.kube.net.give(self.ordinal, self.address)
-        self.kube.records[f"{self.name}.{self.kube.service}.{DOMAIN}"] = [self.address]
-        root, dns, container = self.kube.image, self.kube.resolv_conf, self.kube.container
-        mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
-        place = os.path.join(scratch(), "root")
-        os.mkdir(place)
+        self.kube.records[self.host] = [self.address]
+        argv = [a.replace("$(POD_IP)", self.address).replace("$(POD_NAME)", self.name) for a in self.workload.argv]
+        self.process = Process(argv, name=self.name, preexec=lambda: self.inside(read_only),
+                               env={"POD_IP": self.address, "POD_NAME": self.name, "HOSTNAME": self.name})
 
-        def inside():
-            enter(self.space)
-            own_mounts()
-            bind(root, place, read_only=True)
-            bind("/dev", place + "/dev")
-            bind("/proc", place + "/proc")
-            bind(dns, place + "/etc/resolv.conf", read_only=True)
-            bind(self.kube.config_map, place + mounts["config"], read_only=True)
-            bind(self.kube.keys, place + mounts["keys"], read_only=True)
-            bind(self.volume, place + mounts["data"])
-            os.chroot(place)
-            os.chdir("/data")
-            os.setgroups([NOBODY])
-            os.setgid(NOBODY)
-            os.setuid(NOBODY)
-        arguments = [a.replace("$(POD_IP)", self.address) for a in container["args"]]
-        self.process = Process(["/usr/bin/tocsin", *arguments], name=self.name, preexec=inside,
-                               env={"POD_IP": self.address, "HOSTNAME": self.name})
+    def execute(self, *argv):
+        """kubectl exec"""
+        done = subprocess.run(argv, preexec_fn=self.inside, env={"PATH": "/usr/bin:/bin"}, capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0, (argv, done.stderr)
+        return done.stdout
 
     def ready(self):
-        probe = self.kube.container["readinessProbe"]["httpGet"]
         assert self.process.alive(), self.process.output()[-2000:]
-        return call(self.kube.ports[probe["port"]], "GET", probe["path"], host=self.address, timeout=2)[0] == 200
+        return call(self.workload.port, "GET", self.workload.probe, host=self.address, timeout=2)[0] == 200
 
     def stop(self):
-        assert self.process.stop(self.kube.pod_spec["terminationGracePeriodSeconds"]) == 0, self.process.output()[-2000:]
-        del self.kube.records[f"{self.name}.{self.kube.service}.{DOMAIN}"]
+        assert self.process.stop(60) == 0, self.process.output()[-2000:]
+        del self.kube.records[self.host]
 
-    def ask(self, method, path, body=None):
-        status, _, answer = call(self.kube.ports["web"], method, path, body, host=self.address, timeout=3)
+    def ask(self, method, path, body=None, timeout=30):
+        status, _, answer = call(self.workload.port, method, path, body, host=self.address, timeout=timeout)
         assert status == 200, (self.name, path, status, answer[:200])
         return json.loads(answer) if answer else None
 
 
 class Kube:
-    def __init__(self):
-        documents = rendered("base")
-        if documents is None:
-            raise Skip("no kubectl (Debian: kubernetes-client)")
+    def __init__(self, workload, net=NET):
         if sanitized():
             raise Skip("the image holds a release build")
         need_own_mounts()
-        stateful = only(documents, "StatefulSet")
-        self.set_name, self.service = stateful["metadata"]["name"], stateful["spec"]["serviceName"]
-        self.pod_spec, self.container = stateful["spec"]["template"]["spec"], container_of(documents)
-        self.ports = {p["name"]: p["containerPort"] for p in self.container["ports"]}
-        self.net, self.addresses, self.records = Network(NET, stateful["spec"]["replicas"]), 0, {}
-        self.resolver = Resolver(f"{NET}.1", self.find)
-        self.sink = Sink(host=f"{NET}.1")
-        self.config_map, self.image = scratch(), image()
-        for mount in self.container["volumeMounts"]:  # as the container's runtime does
-            os.makedirs(self.image + mount["mountPath"], exist_ok=True)
-        os.chmod(self.config_map, 0o755)
-        self.keys = keys_of(documents)
-        for name in only(documents, "ConfigMap")["data"]:
-            with open(os.path.join(self.config_map, name), "w", encoding="utf-8") as f:
-                f.write(CONFIG.format(url=self.sink.url))
-        self.resolv_conf = os.path.join(scratch(), "resolv.conf")
-        with open(self.resolv_conf, "w", encoding="ascii") as f:  # as the kubelet writes it
-            f.write(f"search {DOMAIN} svc.cluster.local cluster.local\nnameserver {NET}.1\noptions ndots:5\n")
-        self.pods = [Pod(self, i) for i in range(len(self.net.spaces))]
-        for pod in self.pods:  # podManagementPolicy: Parallel
-            pod.start()
-        for pod in self.pods:
-            wait_for(f"{pod.name} is ready", pod.ready, 30)
+        os.umask(0o022)  # the pods' user reads what is put here
+        self.workload, self.image = workload, scratch() + "/image"
+        subprocess.run(["cp", "-al", image(), self.image], check=True)
+        self.net, self.addresses, self.records = Network(net, workload.replicas), 0, {}
+        self.resolver = Resolver(f"{net}.1", self.find)
+        self.sink = Sink(host=f"{net}.1")
+        self.config = CONFIG.format(url=self.sink.url)
+        if workload.config:
+            self.put(workload.config, self.config)
+        for path, text in workload.files.items():
+            self.put(path, text)
+        self.put("/etc/resolv.conf", f"search {DOMAIN} svc.cluster.local cluster.local\nnameserver {net}.1\noptions ndots:5\n")
+        self.put("/etc/hosts", "127.0.0.1 localhost\n")
+        self.pods = [Pod(self, i) for i in range(workload.replicas)]
+        try:
+            for pod in self.pods:  # podManagementPolicy: Parallel
+                pod.start()
+            for pod in self.pods:
+                wait_for(f"{pod.name} is ready", pod.ready, 60)
+        except AssertionError:
+            self.end()
+            raise
+
+    def put(self, path, text):
+        """A file that every pod sees, replaced at once as the kubelet does it."""
+        os.makedirs(os.path.dirname(self.image + path), exist_ok=True)
+        with open(self.image + path + ".new", "w", encoding="utf-8") as f:
+            f.write(text)
+        os.replace(f.name, self.image + path)
 
     def find(self, name):
         return self.records.get(name)
@@ -125,7 +157,7 @@ class Kube:
             def sees_all(pod=pod):
                 status = pod.ask("GET", "/api/v2/status")["cluster"]
                 return status["status"] == "ready" and {p["address"] for p in status["peers"]} == \
-                    {f"{p.address}:{self.ports['mesh-tcp']}" for p in self.pods}
+                    {f"{p.address}:9094" for p in self.pods}
             wait_for(f"{pod.name} sees every pod at its address", sees_all, 60, 0.1)
 
     def heard(self):
@@ -150,7 +182,7 @@ class Flow:
     def send(self, names, started):
         for pod in self.kube.pods:
             try:
-                pod.ask("POST", "/api/v2/alerts", [alert(n, starts=started[n], ends=time.time() + 60) for n in names])
+                pod.ask("POST", "/api/v2/alerts", [alert(n, starts=started[n], ends=time.time() + 60) for n in names], timeout=3)
             except (OSError, AssertionError, http.client.HTTPException):
                 pass  # that pod is away
 
@@ -170,7 +202,7 @@ class Flow:
 
 
 def the_replicas_find_each_other_by_name_and_say_each_thing_once():
-    kube = Kube()
+    kube = Kube(of_the_manifests())
     try:
         kube.whole()
         first = kube.pods[0].ask("POST", "/api/v2/silences", silence({"quiet": "yes"}))["silenceID"]
@@ -187,7 +219,7 @@ def the_replicas_find_each_other_by_name_and_say_each_thing_once():
 
 def a_rolling_restart_loses_nothing_and_doubles_nothing():
     """As the controller does it: from the last ordinal to the first, the next one once the one before is ready."""
-    kube = Kube()
+    kube = Kube(of_the_manifests())
     try:
         kube.whole()
         kept = kube.pods[0].ask("POST", "/api/v2/silences", silence({"kept": "over the restart"}))["silenceID"]

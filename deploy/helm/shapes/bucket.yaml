@@ -20,6 +20,7 @@ config:
       kubernetes_sd_configs: [{ role: pod }]
       relabel_configs:
         - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep }
+        - { source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '(.+?)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__ }
   route: { receiver: default, group_by: [alertname, cluster] }
   receivers: [{ name: default }]
 files:

@@ -8,12 +8,8 @@ imagePullSecrets: []
 replicas: 3
 
 # The configuration, alertmanager.yml as it is; with sections of prometheus.yml both halves run, and `server.enabled` gives them what they need.
-config:
-  route:
-    receiver: default
-    group_by: [alertname, cluster]
-  receivers:
-    - name: default
+# Empty: nobody is notified. No default stands here, because Helm would merge it into yours.
+config: {}
 # Other files beside it, by name: templates, rules. The configuration names them relative to itself.
 files: {}
 # Secrets to mount below /run/secrets/NAME, for *_file settings.
@@ -23,9 +19,9 @@ extraArgs: []
 # A secret with gossip.keys, for installations that are rendered without a cluster (GitOps). Empty: the chart makes one, once.
 keysSecret: ""
 
+# No limit, for the same reason: what suits alerts alone would end a replica that stores samples.
 resources:
   requests: { cpu: 10m, memory: 32Mi }
-  limits: { memory: 512Mi }
 storage:
   size: 1Gi
   className: ""

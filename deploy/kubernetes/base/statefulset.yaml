@@ -42,8 +42,8 @@ spec:
         - --config.file=/etc/tocsin/tocsin.yml
         - --storage.path=/data
         - --web.listen-address=:9093
-        - --cluster.listen-address=$(POD_IP):9094
-        - --cluster.advertise-address=$(POD_IP):9094
+        - --cluster.listen-address=[$(POD_IP)]:9094
+        - --cluster.advertise-address=[$(POD_IP)]:9094
         - --cluster.peer=tocsin-0.tocsin-mesh:9094
         - --cluster.peer=tocsin-1.tocsin-mesh:9094
         - --cluster.peer=tocsin-2.tocsin-mesh:9094

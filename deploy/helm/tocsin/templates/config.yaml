@@ -7,7 +7,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 data:
   tocsin.yml: |
-    {{- toYaml .Values.config | nindent 4 }}
+    {{- .Values.config | default (fromYaml "{route: {receiver: default}, receivers: [{name: default}]}") | toYaml | nindent 4 }}
 {{- range $file, $text := .Values.files }}
   {{ $file }}: |
     {{- $text | nindent 4 }}

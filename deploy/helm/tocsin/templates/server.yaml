@@ -48,8 +48,8 @@ spec:
         - --storage.path=/data/alerts
         - --web.listen-address=:9093
         {{- if $mesh }}
-        - --cluster.listen-address=$(POD_IP):9094
-        - --cluster.advertise-address=$(POD_IP):9094
+        - --cluster.listen-address=[$(POD_IP)]:9094
+        - --cluster.advertise-address=[$(POD_IP)]:9094
         {{- range $i := until (int .Values.replicas) }}
         - --cluster.peer={{ $name }}-{{ $i }}.{{ $name }}-mesh:9094
         {{- end }}
@@ -96,8 +96,8 @@ spec:
         {{- if .Values.bucket.config }}
         - { name: bucket, mountPath: /run/bucket, readOnly: true }
         {{- end }}
-        {{- range .Values.secrets }}
-        - { name: secret-{{ . }}, mountPath: /run/secrets/{{ . }}, readOnly: true }
+        {{- range $i, $_ := .Values.secrets }}
+        - { name: secret-{{ $i }}, mountPath: /run/secrets/{{ . }}, readOnly: true }
         {{- end }}
       volumes:
       - name: config
@@ -108,8 +108,8 @@ spec:
       - name: bucket
         secret: { secretName: {{ $name }}-bucket, defaultMode: 288 }
       {{- end }}
-      {{- range .Values.secrets }}
-      - name: secret-{{ . }}
+      {{- range $i, $_ := .Values.secrets }}
+      - name: secret-{{ $i }}
         secret: { secretName: {{ . }}, defaultMode: 288 }
       {{- end }}
   volumeClaimTemplates:

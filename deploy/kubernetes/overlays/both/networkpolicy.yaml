@@ -1,0 +1,1 @@
+- { op: add, path: /spec/ingress/0/ports/-, value: { port: 10901, protocol: TCP } }

@@ -1,0 +1,3 @@
+groups:
+  - name: up
+    rules: [{ alert: Down, expr: up == 0, for: 5m }]

@@ -1,0 +1,10 @@
+- { op: add, path: /spec/template/spec/containers/0/args/-, value: --storage.tsdb.path=/data/samples }
+# What one replica missed while it was away, it asks of the others.
+- { op: add, path: /spec/template/spec/containers/0/args/-, value: "--grpc-address=0.0.0.0:10901" }
+- { op: add, path: /spec/template/spec/containers/0/args/-, value: --query.replica-label=replica }
+- { op: add, path: /spec/template/spec/containers/0/ports/-, value: { name: grpc, containerPort: 10901 } }
+- { op: add, path: /spec/template/spec/containers/0/env/-, value: { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } } }
+- { op: replace, path: /spec/template/spec/containers/0/resources, value: { requests: { cpu: 100m, memory: 512Mi } } }
+- { op: add, path: /spec/template/spec/automountServiceAccountToken, value: true }
+- { op: replace, path: /spec/template/spec/terminationGracePeriodSeconds, value: 300 }
+- { op: replace, path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage, value: 50Gi }

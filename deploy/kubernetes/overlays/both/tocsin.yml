@@ -1,0 +1,14 @@
+global:
+  scrape_interval: 30s
+  external_labels: { cluster: main, replica: "${POD_NAME}" }
+rule_files: [rules-*.yml]
+alerting: # what two replicas say is one alert
+  alert_relabel_configs: [{ regex: replica, action: labeldrop }]
+scrape_configs:
+  - job_name: pods
+    kubernetes_sd_configs: [{ role: pod }]
+    relabel_configs:
+      - { source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep }
+      - { source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '(.+?)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__ }
+route: { receiver: default, group_by: [alertname, cluster] }
+receivers: [{ name: default }]

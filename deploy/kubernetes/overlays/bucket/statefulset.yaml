@@ -1,0 +1,4 @@
+- { op: add, path: /spec/template/spec/containers/0/args/-, value: --objstore.config-file=/run/bucket/objstore.yml }
+- { op: add, path: /spec/template/spec/containers/0/args/-, value: --storage.tsdb.retention.time=3d }
+- { op: add, path: /spec/template/spec/containers/0/volumeMounts/-, value: { name: bucket, mountPath: /run/bucket, readOnly: true } }
+- { op: add, path: /spec/template/spec/volumes/-, value: { name: bucket, secret: { secretName: tocsin-bucket, defaultMode: 288 } } }
