@@ -17,16 +17,20 @@ NOT_RUN = {
     "./dev run": "installs and builds; what it shows then is run by the_demo_says_each_thing_once",
     "./dev test": "runs this test",
     "./dev bench all --quick --alertmanager=PATH --prometheus=PATH": "takes minutes",
-    "./dev release": "deploy_test makes one",
-    "apt install ./tocsin_0.1.0_amd64.deb": "would change the machine; install_test does it in a fresh Debian",
-    "docker build -f deploy/Dockerfile -t tocsin .                              # /bin/alertmanager, /alertmanager":
-        "no container engine here; install_test takes its steps in a fresh Debian",
-    "helm install alerts deploy/helm/tocsin --set image.repository=registry.example.com/tocsin": "no Kubernetes here; helm_test starts what it renders",
-    "helm install alerts deploy/helm/tocsin --values deploy/helm/shapes/both.yaml": "as above",
-    "helm install alerts deploy/helm/tocsin --values deploy/helm/shapes/bucket.yaml": "as above",
+    "./dev release": "builds everything twice more; release_test packs the build at hand",
+    "tar -xzf build/dist/tocsin-0.1.0-linux-amd64.tar.gz": "release_test unpacks one and starts it through such a link",
+    "ln -s tocsin-0.1.0-linux-amd64/bin/tocsin alertmanager": "as above",
+    "./alertmanager --config.file=config/alertmanager.yml --cluster.listen-address=": "as above",
+    "apt install ./build/dist/tocsin_0.1.0_amd64.deb": "would change the machine; install_test does it in a fresh Debian",
+    "docker build -f deploy/Dockerfile -t tocsin .": "no container engine here; install_test takes its steps in a fresh Debian",
+    "docker build -f deploy/Dockerfile --target prometheus -t tocsin:prometheus .": "as above",
+    **{"helm install alerts deploy/helm/tocsin --set image.repository=registry.example.com/tocsin" + shape:
+       "no Kubernetes here; helm_test starts what it renders"
+       for shape in ("", " --values deploy/helm/shapes/both.yaml", " --values deploy/helm/shapes/bucket.yaml")},
     "tocsin-takeover prometheus-alertmanager": "would change the machine; takeover_test does it",
     "tocsin-takeover --back prometheus-alertmanager": "as above",
-    "docker build -f deploy/Dockerfile --target prometheus -t tocsin:prometheus .  # /bin/prometheus, /prometheus": "as above",
+    "systemctl enable --now tocsin": "no systemd runs here; deploy_test starts the unit's command",
+    "journalctl -u tocsin -p warning": "as above",
 }
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.M | re.S)
 # "unchanged": in a chroot / is no mount point, and changing its propagation fails there.
@@ -82,8 +86,9 @@ def page_test(path):
     def test():
         if subprocess.run(ISOLATED + ["ip", "link", "set", "lo", "up"], capture_output=True).returncode != 0:
             raise Skip("no network namespaces here (needs root)")
-        if "prometheus-alertmanager" in "".join(blocks(path, "sh")) and not shutil.which("prometheus-alertmanager"):
-            raise Skip("no prometheus-alertmanager (Debian)")
+        for program in ("prometheus-alertmanager", "kubectl"):
+            if program in "".join(blocks(path, "sh")) and not shutil.which(program, path="/usr/local/bin:/usr/bin"):
+                raise Skip(f"no {program}")
         run_page(path)
     test.__name__ = "commands_of_" + re.sub(r"\W", "_", os.path.relpath(path, ROOT)[:-3])
     return test
