@@ -16,7 +16,7 @@ struct query_log_stats {
 
 struct query_log {
     struct fs *fs;
-    struct active_log *active; /* NULL: could not be opened */
+    struct active_log *active; /* NULL: has no folder, or could not be opened */
     struct lock lock;          /* guards the file; taken alone */
     struct fs_file *file;
     struct query_log_stats stats;
@@ -64,7 +64,7 @@ struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots, str
     l->fs = fs;
     lock_init(&l->lock);
     slots = slots < 2 * QUERIES_RUNNING_MAX ? slots : 2 * QUERIES_RUNNING_MAX; /* the rest is for rules */
-    if (!active_log_open(fs, dir, slots, tell_left_query, NULL, &l->active, &err))
+    if (dir.n && !active_log_open(fs, dir, slots, tell_left_query, NULL, &l->active, &err))
         log_error("Error opening the log of active queries", LOG_ERR(&err));
     metric_stats_init(metrics, ARRAY_LEN(metrics), &l->stats);
     metric_registry_add(registry, metrics, ARRAY_LEN(metrics), &l->stats, NULL, NULL);
