@@ -58,6 +58,9 @@ def fire(kube, *names):
     for pod in kube.pods:
         pod.ask("POST", "/api/v2/alerts", [alert(name, ends=time.time() + 3600) for name in names])
     wait_for(f"{names} are heard", lambda: set(names) <= set(kube.heard()), 120)
+    for pod in kube.pods:
+        wait_for(f"{pod.name} knows of it", lambda pod=pod: any(
+            s["step"] == "sent" and s["ok"] for s in pod.ask("GET", f"/api/v2/tocsin/why?filter=alertname={names[-1]}")[0]["steps"]), 120, 0.1)
 
 
 def reload_all(kube, text, status):
@@ -80,6 +83,7 @@ def life_of_a_cluster(workload):
             pod.stop()
             pod.start()
             wait_for(f"{pod.name} is ready", pod.ready, 120)
+            kube.whole(("settling", "ready"))  # the seconds until a kubelet's first probe
         kube.whole()
         fire(kube, "first", "second")
         for pod in kube.pods:

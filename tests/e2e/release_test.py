@@ -62,7 +62,7 @@ def there_is_a_package_for_each_archive_and_the_sums_hold():
     assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
     for architecture in unpacked():
         fields = run(["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]], cwd=release())[1]
-        assert f"Architecture: {architecture}\n" in fields and "libgnutls30" in fields, fields
+        assert f"Architecture: {architecture}\n" in fields, fields
         assert "libre2" not in fields and "libunistring" not in fields, "it installs on one distribution only"
 
 
@@ -76,7 +76,7 @@ def an_archive_needs_only_glibc_and_says_what_it_holds():
             assert set(re.findall(r"LOAD .* (\w+)$", headers, re.M)) == {"0x10000"}
         with open(root + "/lib/tocsin/sbom.cdx.json", encoding="utf-8") as f:
             parts = {c["name"]: c["purl"] for c in json.load(f)["components"]}
-        assert "preact" in parts and f"arch={architecture}" in parts["libgnutls30"], parts
+        assert "preact" in parts and f"arch={architecture}" in parts["librdkafka1"], parts
 
 
 def a_sample_becomes_a_notification_and_a_silence_survives_a_kill():

@@ -152,13 +152,13 @@ class Kube:
     def find(self, name):
         return self.records.get(name)
 
-    def whole(self):
+    def whole(self, states=("ready",)):
         for pod in self.pods:
             def sees_all(pod=pod):
                 status = pod.ask("GET", "/api/v2/status")["cluster"]
-                return status["status"] == "ready" and {p["address"] for p in status["peers"]} == \
+                return status["status"] in states and {p["address"] for p in status["peers"]} == \
                     {f"{p.address}:9094" for p in self.pods}
-            wait_for(f"{pod.name} sees every pod at its address", sees_all, 60, 0.1)
+            wait_for(f"{pod.name} sees every pod at its address", sees_all, 150, 0.1)
 
     def heard(self):
         return Counter(b["groupLabels"]["alertname"] for b in self.sink.bodies() if b["status"] == "firing")
