@@ -26,7 +26,7 @@ class Debian:
         self.root = os.path.join(scratch(), "debian")
         with open(SOURCES, encoding="utf-8") as f:
             mirror = next(line.split()[1] for line in f if line.startswith("URIs:"))
-        code, out, err = run(["debootstrap", "--variant=minbase", "--include=ca-certificates", "bookworm", self.root, mirror], timeout=300)
+        code, out, err = run(["debootstrap", "--variant=minbase", "--include=ca-certificates", "bookworm", self.root, mirror], timeout=900)
         if code != 0:
             raise Skip("debootstrap: " + (out + err)[-200:].strip())
         os.remove(os.path.join(self.root, "etc/apt/sources.list"))
