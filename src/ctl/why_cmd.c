@@ -110,17 +110,21 @@ static struct str in_a_word(struct ctl *c, const struct account *a)
 {
     struct json_reader r;
     struct step s;
-    bool grouped = false, has_integration = false;
+    bool route_is_open = true, has_integration = false, gets_through = false;
     json_reader_init(&r, a->steps, c->arena);
     if (jr_array(&r))
-        while (next_step(&r, &s)) {
-            bool sent = str_eq(s.name, STR("sent"));
-            if (s.known && !s.ok && (sent || str_eq(s.name, STR("muted by"))))
-                return sent ? STR("failing") : STR("muted");
-            grouped = grouped || str_eq(s.name, STR("group"));
-            has_integration = has_integration || sent;
+        while (next_step(&r, &s)) { /* each route is followed by its integrations */
+            bool stops = s.known && !s.ok;
+            if (str_eq(s.name, STR("route")))
+                route_is_open = !stops;
+            if (!str_eq(s.name, STR("sent")))
+                continue;
+            if (route_is_open && stops)
+                return STR("failing");
+            has_integration = true;
+            gets_through = gets_through || route_is_open;
         }
-    return grouped && !has_integration ? STR("to nobody") : STR("active");
+    return gets_through ? STR("active") : has_integration ? STR("muted") : STR("to nobody");
 }
 
 static bool explain(struct ctl *c, struct shown_alert *alert)
