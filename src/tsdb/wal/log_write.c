@@ -3,8 +3,9 @@
  * G1  Only whole batches are taken: wal_log() either frames all items into `pending` or none.
  * G2  `at` is what the file surely has; after a failed write the same bytes are written again at the same place, so a
  *     write that was cut short does no harm.
- * G3  While the disk takes nothing (stalled) no segment is cut, and tries are spaced by SKIP batches, because a full disk
- *     answers slowly and there may be thousands of batches a second.
+ * G3  While the disk takes nothing (stalled) no segment is cut, and tries are spaced by a batch for each MiB that waits, SKIP
+ *     at most: a full disk answers slowly and there may be thousands of batches a second, but where there are few, what was
+ *     acknowledged must not stay in memory long after there is room.
  * G4  A finished segment is synced by wal_maintain(), off the path of who appends. So are, once, those that are there at
  *     opening: who wrote them may have been killed, and a snapshot may only be written behind a log that is durable. */
 #include "tsdb/wal/log_int.h"
@@ -88,7 +89,7 @@ static void stall(struct wal *w, const struct err *why)
     atomic_fetch_add_explicit(&w->stats.failed_writes, 1, memory_order_relaxed);
     w->last_error = *why;
     w->stalled = true;
-    w->skip = SKIP;
+    w->skip = w->pending.n >> 20 < SKIP ? (uint32_t)(w->pending.n >> 20) : SKIP;
     atomic_store_explicit(&w->is_stalled, true, memory_order_relaxed);
 }
 

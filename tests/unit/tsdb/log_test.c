@@ -157,6 +157,23 @@ static void every_cut_keeps_what_is_before_it(void **state)
     memfs_free(m);
 }
 
+static void a_small_backlog_is_written_with_the_first_batch_that_finds_room(void **state)
+{
+    (void)state;
+    struct memfs *m = memfs_new();
+    struct wal w;
+    struct err err = { 0 };
+    assert_true(wal_open(&w, memfs_fs(m), DIR, NULL, &err));
+    memfs_set_faults(m, &(struct memfs_faults){ .capacity_bytes = memfs_bytes(m) + 1 });
+    put(&w, STR("first"), WAL_PLAIN);
+    assert_true(atomic_load(&w.is_stalled));
+    memfs_set_faults(m, NULL);
+    put(&w, STR("second"), WAL_PLAIN);
+    assert_false(atomic_load(&w.is_stalled));
+    wal_close(&w);
+    memfs_free(m);
+}
+
 static void full_disk_keeps_batches_in_memory_up_to_the_bound(void **state)
 {
     (void)state;
@@ -560,6 +577,7 @@ int main(void)
         cmocka_unit_test(records_come_back_over_pages_and_segments),
         cmocka_unit_test(every_flipped_byte_is_found_and_repaired),
         cmocka_unit_test(every_cut_keeps_what_is_before_it),
+        cmocka_unit_test(a_small_backlog_is_written_with_the_first_batch_that_finds_room),
         cmocka_unit_test(full_disk_keeps_batches_in_memory_up_to_the_bound),
         cmocka_unit_test(failed_write_that_left_bytes_behind_is_written_again),
         cmocka_unit_test(what_a_killed_process_wrote_is_durable_after_maintenance),
