@@ -1,19 +1,124 @@
-"""A bad week in minutes: three replicas under a sender's load, while a scheduler kills, stops, cuts off and deafens them, damages their
-files and breaks the receiver. At least one replica is whole at any time. Afterwards a model that has only seen what was sent and what was
-told says what is missing. `./dev chaos SECONDS SEED` runs it for longer; the seed repeats the plan, not the interleaving."""
+"""A bad week in minutes: three replicas under load, while a scheduler breaks them and all that they depend on. At least one replica is
+whole at any time. Afterwards a model that has only seen what was sent and what was told says what is missing. `./dev chaos SECONDS SEED`
+runs it for longer; the seed repeats the plan, not the interleaving. With TOCSIN_KEEP=1 the logs and the story of a run are kept."""
 # build: release
 import argparse
 import collections
+import contextlib
+import re
+import struct
 
 from net_cluster_lib import *
+from net_lib import Resolver, Tmpfs
+from s3_server import S3
 from tsdb_lib import write_request
 
 SEND_EVERY, ALERT_TTL, GROUP_INTERVAL = 3, 30, 5
 TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both others' turns. An alert that ends sooner may go untold
 SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
+TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
+OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns")
+OF_OTHERS = ("receiver", "target", "bucket")
+
+PROMETHEUS = """
+global: {{scrape_interval: 2s, evaluation_interval: 2s, external_labels: {{replica: "${{REPLICA}}"}}}}
+alerting: {{alert_relabel_configs: [{{action: labeldrop, regex: replica}}]}}
+rule_files: [{rules}]
+scrape_configs: {jobs}
+"""
 
 Alert = collections.namedtuple("Alert", "name begin end tag")
-Fault = collections.namedtuple("Fault", "kind node begin end")
+Fault = collections.namedtuple("Fault", "kind node begin end skew", defaults=[0])
+
+
+def plan(rng, seconds):
+    """Faults in the order of their beginning, in seconds from the start: every kind once before any comes again. Two replicas at most are in
+    trouble at a time, each in one."""
+    faults, deck, busy, at = [], [], collections.defaultdict(float), 0
+    while (at := at + rng.uniform(0.2, min(6, seconds / 20))) < seconds:
+        free = [i for i in range(3) if busy[i] < at]
+        deck = deck or rng.sample(OF_REPLICAS + OF_OTHERS, len(OF_REPLICAS + OF_OTHERS))
+        kind = next((k for k in deck if busy[k] < at and (k in OF_OTHERS or len(free) > 1)), None)
+        if not kind:
+            continue
+        deck.remove(kind)
+        end = at + (TARGET_DOWN if kind == "target" else rng.uniform(1, min(15, seconds / 6)))
+        skew = rng.choice((-1, 1)) * rng.randint(6, 60) if kind == "clock" else 0
+        node = rng.choice(free) if kind in OF_REPLICAS else None
+        busy[node] = end + max(skew, 0)  # what was stored by a clock that was ahead keeps new samples out until its time has come
+        busy[kind] = end + (TOLD_WITHIN if kind in OF_OTHERS else 0)
+        faults.append(Fault(kind, node, at, end, skew))
+    return faults
+
+
+def write_file(name, text):
+    path = os.path.join(scratch(), name)
+    with open(path, "w", encoding="ascii") as f:
+        f.write(text)
+    return path
+
+
+class Replica(NetNode):
+    """With a disk and a clock of its own. It finds its peers and the receiver by their names."""
+
+    def __init__(self, world, index, disk, resolv, flags):
+        self.disk, self.store, self.skew_file = disk, disk.path + "/store", write_file("skew", "\0" * 8)
+        super().__init__(world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, [f"--storage.tsdb.path={self.store}", *flags])
+
+    def begin(self, wait=True, **_):
+        super().begin(storage=self.disk.path, env={"REPLICA": str(self.index), "LD_PRELOAD": self.cluster.preload, "SKEW_FILE": self.skew_file})
+
+    def skew(self, seconds):
+        with open(self.skew_file, "r+b") as f:
+            f.write(struct.pack("q", seconds))
+
+    def queue(self, verb, *how):
+        """Of what it sends; whether the kernel has such a one."""
+        return subprocess.run(["tc", "qdisc", verb, "dev", "eth0", "root", *how], capture_output=True,
+                              preexec_fn=into(self.cluster.net.spaces[self.index])).returncode == 0
+
+    def blocks(self):
+        return {name for name in os.listdir(self.store) if len(name) == 26}
+
+
+class Targets:
+    def __init__(self, host):
+        self.down = down = set()
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def do_GET(self):
+                self.close_connection = self.path[1:] in down
+                if not self.close_connection:
+                    self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: 4\r\n\r\nm 1\n")
+
+        server = http.server.ThreadingHTTPServer((host, 0), Handler)
+        server.handle_error = lambda *_: None  # clients are killed
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.names = [f"Down{i}" for i in range(TARGETS)]
+        rules = [{"alert": n, "expr": f'up{{job="{n}"}} == 0', "for": "2s"} for n in self.names]
+        jobs = [{"job_name": n, "metrics_path": "/" + n, "static_configs": [{"targets": [f"{host}:{server.server_port}"]}]} for n in self.names]
+        self.config = PROMETHEUS.format(rules=write_file("rules.yml", json.dumps({"groups": [{"name": "g", "rules": rules}]})), jobs=json.dumps(jobs))
+
+
+class World(NetCluster):
+    """The replicas and what is around them. `afterwards` gets what has to be undone."""
+
+    def __init__(self, seconds, afterwards):
+        super().__init__(3, start=False, receiver=Receiver, interval=f"{GROUP_INTERVAL}s")
+        disks, here = [afterwards.enter_context(Tmpfs("48m")) for _ in self.nodes], f"{NET}.1"
+        afterwards.callback(self.end)
+        self.preload = os.path.join(scratch(), "skewed_clock.so")
+        subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", self.preload, f"{ROOT}/tests/e2e/preload/skewed_clock.c"], check=True)
+        Resolver(here, {"pager.test": [here], **{f"n{n.index}.test": [n.host] for n in self.nodes}}.get)
+        self.bucket, self.targets = S3(here), Targets(here)
+        self.config = self.config.replace(here, "pager.test") + self.targets.config
+        flags = ["--web.enable-remote-write-receiver", "--rules.alert.resend-delay=3s", f"--objstore.config={self.bucket.config}",
+                 *[f"--storage.tsdb.{m}-block-duration={min(seconds // 3, 120)}s" for m in ("min", "max")]]
+        resolv = write_file("resolv.conf", f"nameserver {here}\n")
+        self.nodes = [Replica(self, i, disk, resolv, flags) for i, disk in enumerate(disks)]
+        self.start()
 
 
 class Load:
@@ -21,7 +126,8 @@ class Load:
 
     def __init__(self, cluster, rng):
         self.cluster, self.rng, self.alerts, self.silences, self.refused = cluster, rng, [], {}, 0
-        self.samples = [[] for _ in cluster.nodes]  # the times of those that each replica has acknowledged
+        self.samples = [[] for _ in cluster.nodes]  # the times of those that each replica has acknowledged, until they are looked for
+        self.samples_checked, self.samples_lost = 0, []
         self.ending = False
         self.threads = [threading.Thread(target=work, args=(node,), daemon=True) for node in cluster.nodes for work in (self.send, self.write)]
         for thread in self.threads:
@@ -65,95 +171,162 @@ class Load:
         except (OSError, http.client.HTTPException, AssertionError):
             self.refused += 1
 
+    def go_on(self, seconds):
+        rng, end = self.rng, time.time() + seconds
+        while time.time() < end:
+            self.fire(rng.uniform(TOLD_WITHIN, TOLD_WITHIN + min(seconds, 120) / 3))
+            if rng.random() < 0.1:
+                self.mute()
+            known = [tag for tag, (at, _) in self.silences.items() if at + SOON < time.time()]
+            if known and rng.random() < 0.2:
+                self.fire(rng.uniform(5, 20), rng.choice(known))
+            time.sleep(rng.uniform(0.2, 1.5))
+
+    def look_for_samples(self, node):
+        """Those that were acknowledged since the last time."""
+        due = list(self.samples[node.index])
+        if not due:
+            return
+        query = f"/api/v1/query?query=written[{due[-1] - due[0] + 1}ms]&time={due[-1] / 1000}"
+        found = wait_for(f"{node.name} answers a query", lambda: node.ask("GET", query), 60, 0.1)["data"]["result"]
+        there = {round(at * 1000) for series in found for at, _ in series["values"]}
+        del self.samples[node.index][:len(due)]
+        self.samples_checked += len(due)
+        self.samples_lost += [(node.name, t / 1000) for t in due if t not in there]
+
 
 class Trouble:
-    """One fault after another, two at a time at most, never at the same replica."""
+    """Carries out a plan. Each kind of fault is a method that breaks something, yields, and mends it."""
 
-    def __init__(self, cluster, rng):
-        self.cluster, self.rng, self.faults, self.running = cluster, rng, [], {}
-        self.receiver_ends = 0
-        self.damaged = [0] * len(cluster.nodes)  # when, in ms: what a replica alone has stored until then may be gone
+    def __init__(self, world, load, rng):
+        self.world, self.load, self.rng = world, load, rng
+        self.faults, self.outages, self.damaged, self.starts_refused = [], [], [], 0
 
-    def begin(self):
-        free = [n for n in self.cluster.nodes if n not in self.running]
-        if len(free) < 2:
-            return
-        node, kind = self.rng.choice(free), self.rng.choice(("kill", "kill and damage", "stop", "pause", "cut", "loss", "receiver"))
-        seconds, i, now = self.rng.uniform(1, 15), node.index, time.time()
-        if kind == "receiver":
-            self.receiver_ends = now + seconds
-            self.faults.append(Fault(kind, None, now, now + seconds))
-            return
-        if kind.startswith("kill"):
-            node.kill()
-            if kind != "kill":
-                self.damage(node)
-        elif kind == "stop":
-            node.stop()
-        elif kind == "pause":
-            node.signal(signal.SIGSTOP)
-        elif kind == "cut":
-            others = ", ".join(n.host for n in self.cluster.nodes if n is not node)
-            self.cluster.net.rules(i, f"ip saddr {{ {others} }}")
-        else:
-            self.cluster.net.rules(i, f"udp dport {PORT} numgen random mod 100 < 40")
-        self.running[node] = (kind, now, now + seconds)
+    def follow(self, faults):
+        start, running = time.time(), {}
+        for at, f in sorted(((at, f) for f in faults for at in (f.begin, f.end)), key=lambda step: step[0]):
+            time.sleep(max(0.0, start + at - time.time()))
+            if at == f.begin:
+                node = None if f.node is None else self.world.nodes[f.node]
+                assert not node or node.alive(), f"{node.name} ended by itself; damaged: {self.damaged[-3:]}\n{node.output()[-1500:]}"
+                running[f] = time.time(), getattr(self, f.kind)(node, f)
+                if next(running[f][1], "cannot") == "cannot":
+                    del running[f]
+            elif f in running:
+                began, steps = running.pop(f)
+                next(steps, None)
+                self.faults.append(f._replace(begin=began, end=time.time() + max(f.skew, 0)))
 
-    def damage(self, node):
-        """One bit of one file."""
-        self.damaged[node.index] = int(time.time() * 1000)
-        files = [os.path.join(at, f) for folder in (node.storage, node.more[0].split("=")[1]) for at, _, names in os.walk(folder) for f in names]
-        files = sorted(f for f in files if os.path.getsize(f))
-        if files:
-            path = self.rng.choice(files)
-            with open(path, "r+b") as f:
-                at = self.rng.randrange(os.path.getsize(path))
-                f.seek(at)
-                byte = f.read(1)[0]
-                f.seek(at)
-                f.write(bytes([byte ^ 1 << self.rng.randrange(8)]))
+    def kill(self, node, _):
+        node.kill()
+        yield
+        node.restart()
 
-    def mend(self, all_of_it=False):
-        for node, (kind, begin, end) in list(self.running.items()):
-            if not all_of_it and time.time() < end:
-                continue
-            if kind == "pause":
-                node.signal(signal.SIGCONT)
-            elif kind in ("cut", "loss"):
-                self.cluster.net.rules(node.index)
-            else:
-                node.restart(wait=False)
-            del self.running[node]
-            self.faults.append(Fault(kind, node.index, begin, time.time()))
-        if all_of_it:
-            self.receiver_ends = 0
+    def stop(self, node, _):
+        node.stop()
+        yield
+        node.restart()
+
+    def damage(self, node, _):
+        """A kill, and one bit of one file. That may cost samples, which this replica alone has: they are looked for before."""
+        self.load.look_for_samples(node)
+        node.kill()
+        files = collections.defaultdict(list)  # all blocks together have the chance of one other folder
+        for at, _, names in (found for top in (node.storage, node.store) for found in os.walk(top)):
+            for path in (os.path.join(at, name) for name in names):
+                if os.path.getsize(path):
+                    files["blocks" if node.blocks() & set(at.split("/")) else at].append(path)
+        path = self.rng.choice(sorted(files[self.rng.choice(sorted(files))]))
+        with open(path, "r+b") as f:
+            at = self.rng.randrange(os.path.getsize(path))
+            os.pwrite(f.fileno(), bytes([os.pread(f.fileno(), 1, at)[0] ^ 1 << self.rng.randrange(8)]), at)
+        self.damaged.append((time.time(), path, at))
+        yield
+        self.load.samples[node.index].clear()
+        node.restart()
+        wait_for(f"{node.name} starts or ends", lambda: not node.alive() or node.status(), 60, 0.1)
+        if named := re.search(r"corrupted block (\w{26})", "" if node.alive() else node.output()):  # as Prometheus: it is the operator's to remove
+            self.starts_refused += 1
+            shutil.rmtree(f"{node.store}/{named[1]}")
+            node.restart()
+
+    def pause(self, node, _):
+        node.signal(signal.SIGSTOP)
+        yield
+        node.signal(signal.SIGCONT)
+
+    def dropping(self, node, packets):
+        self.world.net.rules(node.index, packets)
+        yield
+        self.world.net.rules(node.index)
+
+    def cut(self, node, _):
+        return self.dropping(node, "ip saddr { %s }" % ", ".join(n.host for n in self.world.nodes if n is not node))
+
+    def loss(self, node, _):
+        return self.dropping(node, f"udp dport {PORT} numgen random mod 100 < 40")
+
+    def dns(self, node, _):
+        return self.dropping(node, "udp sport 53")
+
+    def delay(self, node, _):
+        """A line that is too thin: packets wait for up to a second."""
+        if node.queue("add", "tbf", "rate", "48kbit", "burst", "2k", "latency", "1s"):
+            yield
+            node.queue("del")
+
+    def disk(self, node, _):
+        node.disk.fill()
+        yield
+        node.disk.empty()
+
+    def clock(self, node, fault):
+        node.skew(fault.skew)
+        yield
+        node.skew(0)
+
+    def receiver(self, *_):
+        self.world.sink.is_broken = True
+        yield
+        self.world.sink.is_broken = False
+
+    def bucket(self, *_):
+        self.world.bucket.away = True
+        yield
+        self.world.bucket.away = False
+
+    def target(self, *_):
+        name, began = self.world.targets.names[len(self.outages) % TARGETS], time.time()
+        self.world.targets.down.add(name)
+        yield
+        self.outages.append(Alert(name, began, time.time(), ""))
+        self.world.targets.down.remove(name)
 
     def around(self, begin, end):
-        """What went wrong then; the network needs a while to be whole again."""
-        return sorted({f.kind for f in self.faults if f.begin < end and begin < f.end + SOON}) or ["nothing"]
+        """What went wrong then that bears on notifications; the network needs a while to be whole again."""
+        return sorted({f.kind for f in self.faults if f.begin < end and begin < f.end + SOON} - {"target", "bucket"}) or ["nothing"]
 
 
 class Receiver(Sink):
     """Keeps what it has accepted."""
 
     def __init__(self, host):
-        self.told, self.is_broken = [], lambda: False
+        self.told, self.is_broken = [], False
         super().__init__(answer=self.take, host=host)
+        self.server.RequestHandlerClass.protocol_version = "HTTP/1.0"  # a connection that is kept needs no DNS
+        self.server.handle_error = lambda *_: None
 
     def take(self, _, __, body):
-        if self.is_broken():
+        if self.is_broken:
             return 500
         message = json.loads(body)
         self.told.append((time.time(), message["groupLabels"]["alertname"], message["status"]))
         return 200
 
 
-def missing_samples(load, trouble, node):
-    """Of those that were acknowledged: (how many are due, those that are not there)."""
-    found = node.ask("GET", "/api/v1/query?query=written[1d]")["data"]["result"]
-    there = {round(at * 1000) for at, _ in found[0]["values"]} if found else set()
-    due = [t for t in load.samples[node.index] if t > trouble.damaged[node.index]]
-    return len(due), [(node.name, t, trouble.around(t / 1000 - 1, t / 1000 + 1)) for t in due if t not in there]
+def likeliest(kinds):
+    """Of the causes for telling twice."""
+    return next(([k] for k in ("cut", "delay", "clock") if k in kinds), kinds)
 
 
 def judge(load, trouble, told):
@@ -161,9 +334,11 @@ def judge(load, trouble, told):
     by_alert = collections.defaultdict(list)
     for at, name, status in told:
         by_alert[name, status].append(at)
-    out = {"alerts": 0, "missed": [], "doubled": [], "resolved too early": [], "told though silenced": [], "latest first page, s": 0.0}
-    for a in load.alerts:
-        firing, resolved = by_alert[a.name, "firing"], by_alert[a.name, "resolved"]
+    out = {"alerts": 0, "of these by rules": len(trouble.outages), "notifications": len(told),
+           "missed": [], "doubled": [], "resolved too early": [], "told though silenced": [], "latest first page, s": 0.0}
+    for a in load.alerts + trouble.outages:
+        again = min((o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin), default=float("inf"))
+        firing, resolved = ([t for t in by_alert[a.name, status] if a.begin <= t < again] for status in ("firing", "resolved"))
         if a.tag:
             if firing:
                 out["told though silenced"].append((a.name, trouble.around(a.begin - SOON, firing[0])))
@@ -174,48 +349,51 @@ def judge(load, trouble, told):
             continue
         out["latest first page, s"] = max(out["latest first page, s"], round(firing[0] - a.begin, 1))
         for times in (firing, resolved):
-            out["doubled"] += [(a.name, trouble.around(times[0] - SOON, t)) for t in times[1:]]
+            out["doubled"] += [(a.name, likeliest(trouble.around(times[0] - SOON, t))) for t in times[1:]]
         if resolved[0] < a.end:
             out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0])))
     return out
 
 
+def not_shipped(world, blocks):
+    def missing():
+        return sorted(b for b in blocks if not os.path.exists(f"{world.bucket.bucket()}/{b}/meta.json"))
+    with contextlib.suppress(AssertionError):
+        wait_for("the uploads", lambda: not missing(), 90, 0.5)
+    return missing()
+
+
 def play(seconds, seed):
-    rng, cluster = random.Random(seed), None
-    cluster = NetCluster(3, receiver=Receiver, interval=f"{GROUP_INTERVAL}s",
-                         extra=lambda: [f"--storage.tsdb.path={scratch()}", "--web.enable-remote-write-receiver"])
-    try:
-        load, trouble = Load(cluster, rng), Trouble(cluster, rng)
-        cluster.sink.is_broken = lambda: time.time() < trouble.receiver_ends
-        end = time.time() + seconds
-        while time.time() < end:
-            load.fire(rng.uniform(TOLD_WITHIN, TOLD_WITHIN + min(seconds, 120) / 3))
-            if rng.random() < 0.1:
-                load.mute()
-            known = [tag for tag, (at, _) in load.silences.items() if at + SOON < time.time()]
-            if known and rng.random() < 0.2:
-                load.fire(rng.uniform(5, 20), rng.choice(known))
-            if rng.random() < 0.2:
-                trouble.begin()
-            trouble.mend()
-            time.sleep(rng.uniform(0.2, 1.5))
-        trouble.mend(all_of_it=True)
-        for node in cluster.nodes:
+    with contextlib.ExitStack() as afterwards:
+        world = World(seconds, afterwards)
+        load = Load(world, random.Random(f"load {seed}"))
+        trouble = Trouble(world, load, random.Random(f"damage {seed}"))
+        story = {"faults": trouble.faults, "damaged": trouble.damaged, "alerts": load.alerts, "outages": trouble.outages,
+                 "silences": load.silences, "samples lost": load.samples_lost, "told": world.sink.told}
+        afterwards.callback(lambda: write_file("story.json", json.dumps(story)))
+        people = threading.Thread(target=load.go_on, args=(seconds,), daemon=True)
+        people.start()
+        trouble.follow(plan(random.Random(seed), seconds))
+        people.join()
+        for node in world.nodes:
             wait_for(f"{node.name} answers", node.status, 30, 0.1)
-        cluster.wait_whole(deadline=60)
-        time.sleep(max(0.0, max(a.end for a in load.alerts) - time.time()) + 2 * cluster.peer_timeout + GROUP_INTERVAL + SOON)
+        world.wait_whole(deadline=60)
+        blocks = {b for node in world.nodes for b in node.blocks() if not any(b in path for _, path, _ in trouble.damaged)}
+        last = max(a.end for a in load.alerts + trouble.outages + trouble.faults)
+        time.sleep(max(0.0, last - time.time()) + 2 * world.peer_timeout + GROUP_INTERVAL + SOON)
         load.ending = True
-        result = judge(load, trouble, cluster.sink.told)
-        kept = [node.silences() for node in cluster.nodes]
+        result = judge(load, trouble, world.sink.told)
+        kept = [node.silences() for node in world.nodes]
         result["silences"] = len(load.silences)
         result["silences lost"] = [tag for tag, (_, sid) in load.silences.items() if not all(sid in k for k in kept)]
-        samples = [missing_samples(load, trouble, node) for node in cluster.nodes]
-        result["samples"] = sum(n for n, _ in samples)
-        result["samples lost"] = [s for _, lost in samples for s in lost]
+        for node in world.nodes:
+            load.look_for_samples(node)
+        result["samples"] = load.samples_checked
+        result["samples lost"] = [(name, t, trouble.around(t - 1, t + 1)) for name, t in load.samples_lost]
+        result["blocks"], result["blocks not in the bucket"] = len(blocks), not_shipped(world, blocks)
+        result["starts refused for a damaged block"] = trouble.starts_refused
         result["faults"] = dict(collections.Counter(f.kind for f in trouble.faults))
         return result
-    finally:
-        cluster.end()
 
 
 def show(seconds, seed, result):
@@ -232,11 +410,11 @@ def show(seconds, seed, result):
 def a_bad_minute_loses_nothing():
     parser = argparse.ArgumentParser()
     parser.add_argument("--seconds", type=int, default=30)
-    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
+    parser.add_argument("--seed", type=int, default=23)  # its half minute has every kind of fault
     opt, _ = parser.parse_known_args()
     result = play(opt.seconds, opt.seed)
     show(opt.seconds, opt.seed, result)
-    for what in ("missed", "silences lost", "samples lost"):
+    for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
         assert not result[what], f"seed {opt.seed}: {what}: {result[what]}"
     for what in ("doubled", "told though silenced", "resolved too early"):
         assert not [f for f in result[what] if f[-1] == ["nothing"]], f"seed {opt.seed}: {what} without trouble: {result[what]}"

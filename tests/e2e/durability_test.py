@@ -5,6 +5,7 @@ import random
 import re
 
 from harness import *
+from net_lib import Tmpfs
 
 GROUPED = """
 route: {receiver: hook, group_by: ['...'], group_wait: 100ms, group_interval: 1s, repeat_interval: 1h}
@@ -261,33 +262,6 @@ def a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
 
 
 # ---- a full disk ----
-
-class Tmpfs:
-    def __init__(self, size):
-        self.path = scratch()
-        if os.geteuid() != 0:
-            raise Skip("mounting a small file system needs root")
-        code, _, err = run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", self.path])
-        if code != 0:
-            raise Skip("mounting is not allowed here: " + err.strip())
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        run(["umount", "-l", self.path])
-
-    def fill(self):
-        with open(os.path.join(self.path, "ballast"), "wb", buffering=0) as f:
-            try:
-                while True:
-                    f.write(b"x" * 4096)
-            except OSError:
-                pass
-
-    def empty(self):
-        os.unlink(os.path.join(self.path, "ballast"))
-
 
 def a_full_disk_is_said_and_survived():
     with Tmpfs("2m") as disk:

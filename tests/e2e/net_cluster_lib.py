@@ -47,15 +47,17 @@ class NetNode(Node):
 
 
 class NetCluster(Cluster):
-    def __init__(self, count, start=True, receiver=Sink, interval="10s", extra=lambda: ()):
+    def __init__(self, count, start=True, receiver=Sink, interval="10s"):
         if not shutil.which("nft"):
             raise Skip("no nft")
         self.net, self.peer_timeout = Network(NET, count), 5
         self.sink = receiver(host=f"{NET}.1")
         self.config = CONFIG.format(url=self.sink.url, wait="1s", interval=interval)
-        self.nodes = [NetNode(self, i, extra=extra()) for i in range(count)]
-        if not start:
-            return
+        self.nodes = [NetNode(self, i) for i in range(count)]
+        if start:
+            self.start()
+
+    def start(self):
         for node in self.nodes:
             node.begin()
         for node in self.nodes:

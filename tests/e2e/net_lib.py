@@ -1,5 +1,5 @@
 """Machines of a test: network namespaces behind one bridge, children that start inside of one, a name server that answers what the
-test wants. Needs root and ip; what is missing is a Skip."""
+test wants, a disk that can be filled. Needs root and ip; what is missing is a Skip."""
 import atexit
 import ctypes
 import os
@@ -9,7 +9,7 @@ import struct
 import subprocess
 import threading
 
-from harness import Skip
+from harness import Skip, run, scratch
 
 NAMES = "/run/netns"
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
@@ -107,6 +107,33 @@ def bind(source, target, read_only=False):
     if _libc.mount(source, target, None, MS_BIND, None) or \
             (read_only and _libc.mount(b"none", target, None, MS_BIND | MS_REMOUNT | MS_RDONLY, None)):
         os._exit(92)
+
+
+class Tmpfs:
+    def __init__(self, size):
+        self.path = scratch()
+        if os.geteuid() != 0:
+            raise Skip("mounting a small file system needs root")
+        code, _, err = run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", self.path])
+        if code != 0:
+            raise Skip("mounting is not allowed here: " + err.strip())
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        run(["umount", "-l", self.path])
+
+    def fill(self):
+        with open(os.path.join(self.path, "ballast"), "wb", buffering=0) as f:
+            try:
+                while True:
+                    f.write(b"x" * 4096)
+            except OSError:
+                pass
+
+    def empty(self):
+        os.unlink(os.path.join(self.path, "ballast"))
 
 
 class Resolver:

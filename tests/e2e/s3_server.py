@@ -13,7 +13,7 @@ from harness import scratch
 class S3:
     page_size = 50  # keys of a listing
 
-    def __init__(self):
+    def __init__(self, host="127.0.0.1"):
         self.folder, self.away, self.refused = scratch(), False, 0
         os.mkdir(self.folder + "/b")
         s3 = self
@@ -46,9 +46,9 @@ class S3:
             def log_message(self, *_):
                 pass
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server = http.server.ThreadingHTTPServer((host, 0), Handler)
         self.server.daemon_threads, self.server.handle_error = True, lambda *_: None  # clients are killed
-        self.address = f"127.0.0.1:{self.server.server_address[1]}"
+        self.address = f"{host}:{self.server.server_address[1]}"
         self.config = (f"{{type: S3, config: {{bucket: b, endpoint: '{self.address}', insecure: true, region: r, "
                        "access_key: k, secret_key: s}}")
         threading.Thread(target=self.server.serve_forever, daemon=True).start()

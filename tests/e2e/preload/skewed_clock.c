@@ -1,0 +1,23 @@
+/* For LD_PRELOAD: the time of day of one process is off by the seconds in the file $SKEW_FILE, an int64_t that a test changes at any time.
+ * A time namespace cannot do that: it moves the other clocks only. */
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <time.h>
+
+static int (*true_time)(clockid_t, struct timespec *);
+static const volatile int64_t *skew;
+
+int clock_gettime(clockid_t clock, struct timespec *t)
+{
+    if (!true_time) { /* the first call comes before the first thread */
+        *(void **)&true_time = dlsym(RTLD_NEXT, "clock_gettime");
+        skew = mmap(NULL, sizeof *skew, PROT_READ, MAP_SHARED, open(getenv("SKEW_FILE"), O_RDONLY), 0);
+    }
+    int rc = true_time(clock, t);
+    if (clock == CLOCK_REALTIME)
+        t->tv_sec += *skew;
+    return rc;
+}
