@@ -23,6 +23,8 @@ LABEL org.opencontainers.image.title="tocsin" \
       org.opencontainers.image.licenses="Apache-2.0"
 USER 65534:65534
 EXPOSE 9093 9094/tcp 9094/udp 9090
+# As --sandbox, whatever arguments replace those below; --no-sandbox turns it off.
+ENV TOCSIN_SANDBOX=true
 
 # In place of prom/prometheus: docker build --target prometheus
 FROM tree AS prometheus

@@ -107,6 +107,7 @@ struct api_v1_job {
     void (*ended)(struct api_call *c); /* of whoever runs it: the answer is there, the call is about to go; NULL: nothing to do */
     void *runner;                     /* theirs */
     enum api_v1_threads threads;
+    bool is_upkeep; /* an operator needs it most when queries are shed */
     int64_t timeout_ms;
     _Atomic int stop;
     double queued_s; /* how long it waited; set by whoever runs it, for stats */

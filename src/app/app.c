@@ -1,6 +1,6 @@
 /* The life of the process:
  *
- *     flags, configuration -> listeners bound (with a Prometheus half: ajar) -> stores restored -> mesh bound -> generation built -> threads run
+ *     flags, configuration -> sandbox -> listeners bound (with a Prometheus half: ajar) -> stores restored -> mesh bound -> generation built -> threads run
  *       -> routed -> serving -> (reload)* -> listeners closed -> no more flushes -> attempts end (5 s)
  *       -> the cluster is left -> snapshots -> exit
  *
@@ -9,6 +9,7 @@
 
 #include "alertmanager/alert_half.h"
 #include "app/check.h"
+#include "app/confine.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "crypto/aead.h"
@@ -105,8 +106,9 @@ static void log_notices(const struct notices *ns, struct str file)
     }
 }
 
-static bool load_config(struct app *a, struct config **c, struct err *err)
+static bool load_config(void *arg, struct config **c, struct err *err)
 {
+    struct app *a = arg;
     struct buf text = { 0 };
     struct notices notices;
     const struct config_options options = { .path = a->config_path,
@@ -141,6 +143,7 @@ static bool load_same_halves(void *arg, struct config **c, struct err *err)
             err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_path));
         return err_wrap(err, "couldn't load configuration (--config.file=%s)", bind_quote(a->config_path).text);
     }
+    confine_reloaded(*c);
     bool alerts = (*c)->alert_half, prometheus = (*c)->prometheus.present;
     if (alerts == a->has_alerts && prometheus == a->has_prometheus)
         return true;
@@ -206,7 +209,7 @@ static bool start_prometheus_half(struct app *a, const struct config *c, struct 
                                                      .alert_source = a->alerts ? alert_half_source(a->alerts) : 0,
                                                      .mailbox_metrics = &a->mailbox_metrics,
                                                      .started = a->api.backend.started, .replay = &a->replay,
-                                                     .registry = a->registry,
+                                                     .registry = a->registry, .loop = a->loop,
                                                      .loop_metrics = &a->loop_metrics, .reload = a->reload };
     a->prometheus = prometheus_half_start(&options, err);
     if (!a->prometheus)
@@ -486,6 +489,7 @@ static void shut_down(struct app *a)
     reload_free(a->reload);
     auto_reload_free(a->auto_reload);
     web_access_close(a->access);
+    confine_end();
 }
 
 static void restore_default_signals(void)
@@ -532,6 +536,10 @@ static bool start(struct app *a, struct err *err)
     }
     log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
              LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
+    if (a->o->sandbox)
+        confine_begin(a->o, c, load_config, a);
+    if (!a->has_prometheus && a->o->memory_limit_bytes)
+        log_warn("--memory.limit has no effect without the Prometheus half: alerts are never shed");
     if (!a->has_prometheus) /* alerts pass from thread to thread: a burst would leave its size in the heap of each */
         mem_share_heaps();
     prepare_web(a);

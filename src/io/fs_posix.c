@@ -5,6 +5,7 @@
 #include "io/fs_posix.h"
 
 #include "base/mem.h"
+#include "io/porter.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -66,6 +67,8 @@ static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs
     do
         fd = open(name.z, mode, 0666);
     while (fd < 0 && errno == EINTR);
+    if (fd < 0 && errno == EACCES && flags == (FS_WRITE | FS_CREATE | FS_APPEND)) /* a log outside of the sandbox, if there is one */
+        fd = porter_open(name.z);
     if (fd < 0)
         return err_errno(err, errno, "open %s", name.z);
     *f = mem_alloc(sizeof **f + path.n + 1);

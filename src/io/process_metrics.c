@@ -67,17 +67,35 @@ static void set_total(struct fcounter *c, double v)
         fcounter_add(c, v - before);
 }
 
+/* The number behind `key` in a file with a line for each. */
+static double keyed_number(const char *path, struct str key)
+{
+    char buffer[TEXT_MAX];
+    struct str text = read_text(path, buffer), line;
+    while (str_split(&text, '\n', &line))
+        if (str_starts(line, key))
+            return field(line, 1);
+    return 0;
+}
+
 static double boot_time(void)
 {
     static double cached;
-    char buffer[TEXT_MAX];
-    if (cached > 0)
-        return cached;
-    struct str text = read_text("/proc/stat", buffer), line;
-    while (str_split(&text, '\n', &line))
-        if (str_starts(line, STR("btime ")))
-            cached = field(line, 1);
+    if (cached <= 0)
+        cached = keyed_number("/proc/stat", STR("btime "));
     return cached;
+}
+
+uint64_t machine_oom_kills(void)
+{
+    return (uint64_t)keyed_number("/proc/vmstat", STR("oom_kill "));
+}
+
+uint64_t process_own_memory_bytes(void)
+{
+    char buffer[TEXT_MAX];
+    struct str text = read_text("/proc/self/statm", buffer);
+    return (uint64_t)(field(text, 1) - field(text, 2)) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
 /* Fields of /proc/self/stat after the name in parentheses; numbers as in proc(5), less three. */

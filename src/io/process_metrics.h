@@ -18,4 +18,8 @@ extern const struct metric_desc process_metric_descs[];
 extern const size_t process_metric_descs_count;
 void process_stats_collect(void *stats, void *arg); /* for metric_registry_add */
 
+/* Both on any thread; 0 if /proc does not say. */
+uint64_t process_own_memory_bytes(void); /* resident, less the pages of files, which the kernel can take back */
+uint64_t machine_oom_kills(void);        /* since it booted, those in containers included */
+
 #endif

@@ -2,6 +2,7 @@
 #include "io/thread.h"
 
 #include "base/mem.h"
+#include "io/crash.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -50,6 +51,7 @@ bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes, v
     /* The new thread inherits this mask. */
     sigset_t all, before;
     sigfillset(&all);
+    crash_let_through(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     rc = pthread_create(&t->id, &attr, run, start);
     pthread_sigmask(SIG_SETMASK, &before, NULL);

@@ -1,4 +1,4 @@
-/* Named threads with small stacks. A thread starts with all signals blocked: signals belong to the main thread's loop
+/* Named threads with small stacks. A thread starts with all signals but a crash's blocked: they belong to the main thread's loop
  * (signals.h).
  *
  * Thread: start and join by the same owner. */

@@ -30,7 +30,7 @@ struct objstore {
         struct gcs_config gcs;
         struct azure_config azure;
     } config;
-    struct str name;
+    struct str name, folder;
     struct bucket *bucket;
 };
 
@@ -69,7 +69,7 @@ struct surroundings {
 
 static struct bucket *open_folder(struct objstore *o, const struct surroundings *s, struct err *err)
 {
-    o->name = o->config.folder.directory;
+    o->name = o->folder = o->config.folder.directory;
     if (o->name.n)
         return bucket_in_folder(s->fs, o->name);
     err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
@@ -152,6 +152,11 @@ struct bucket *objstore_bucket(struct objstore *o)
 struct str objstore_name(const struct objstore *o)
 {
     return o->name;
+}
+
+struct str objstore_folder(const struct objstore *o)
+{
+    return o->folder;
 }
 
 void objstore_free(struct objstore *o)

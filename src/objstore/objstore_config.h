@@ -12,6 +12,7 @@ struct objstore *objstore_open(struct str text, struct str (*environment)(const 
                                struct err *err);
 struct bucket *objstore_bucket(struct objstore *o);
 struct str objstore_name(const struct objstore *o); /* of the bucket, for metrics: its own, the container's, or the folder */
+struct str objstore_folder(const struct objstore *o); /* empty: the bucket is no folder */
 void objstore_free(struct objstore *o); /* and its bucket; NULL is fine */
 
 /* $(NAME) in a text, as Kubernetes writes it and Thanos reads it in all its files. ERR_INVALID: it is not set. */

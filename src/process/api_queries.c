@@ -7,6 +7,7 @@
 struct api_query {
     struct query_job job;
     struct query_log *log;
+    const struct protection *protection; /* NULL: it is never shed */
     struct api_call *call;
     size_t place; /* in the log */
     struct stopwatch queued;
@@ -63,7 +64,7 @@ static void refuse(struct query_job *job, const char *why)
 static bool is_wanted(struct query_job *job)
 {
     struct http_exchange *x = query_of(job)->call->carrier; /* NULL: this process asks itself */
-    return !x || !http_exchange_gone(x);
+    return (!x || !http_exchange_gone(x)) && !protection_refuses_queries(query_of(job)->protection);
 }
 
 void api_queries_run(void *api_queries, struct api_call *c)
@@ -75,5 +76,10 @@ void api_queries_run(void *api_queries, struct api_call *c)
     q->log = to->log;
     q->call = c;
     q->queued = stopwatch_start();
-    queries_submit(to->pools[c->job->threads], &q->job);
+    q->protection = c->job->threads == API_V1_WRITES || c->job->is_upkeep ? NULL : to->protection;
+    const char *refusal = protection_refuses_queries(q->protection);
+    if (refusal)
+        refuse(&q->job, refusal);
+    else
+        queries_submit(to->pools[c->job->threads], &q->job);
 }

@@ -4,15 +4,17 @@
 #define TOCSIN_PROCESS_API_QUERIES_H
 
 #include "api/v1.h"
+#include "process/protection.h"
 #include "process/queries.h"
 #include "process/query_log.h"
 
 struct api_queries {
     struct queries *pools[API_V1_READS + 1];
     struct query_log *log;
+    struct protection *protection; /* NULL: nothing is ever held back */
 };
-/* Takes a call with a job over (api_v1.run): it is run, or refused when its client has gone or the pool ends. `api_queries` is a
- * struct api_queries. */
+/* Takes a call with a job over (api_v1.run): it is run, or refused when its client has gone, the pool ends or the server protects
+ * itself. `api_queries` is a struct api_queries. */
 void api_queries_run(void *api_queries, struct api_call *c);
 
 #endif

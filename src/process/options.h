@@ -25,6 +25,8 @@ struct options {
     int64_t web_timeout_ns;
     struct str_list enable_features;
     struct str log_level, log_format;
+    int64_t memory_limit_bytes; /* 0: none */
+    bool sandbox;
     double auto_gomemlimit_ratio;
 
     /* the alert half */

@@ -12,6 +12,7 @@
 #include "io/thread.h"
 #include "process/rules_load.h"
 
+#define HELD_ASK_MS   1000
 #define HELPERS_MAX   32
 #define HELPER_MS_MAX (INT64_C(1) << 40) /* the group's own job has the timeout */
 
@@ -236,6 +237,10 @@ static void advance(void *arg)
     struct rule_work work;
     if (atomic_load(&r->stopping))
         return;
+    if (protection_holds_rules(r->o.queries->protection)) {
+        loop_timer_in(r->loop, &r->timer, HELD_ASK_MS);
+        return;
+    }
     while (rule_manager_next(r->manager, now_ns(), &work))
         submit(r, &work);
     rule_time due = rule_manager_deadline(r->manager), now = now_ns();

@@ -136,11 +136,19 @@ static void show_retention(struct prometheus_half *p, const struct settings *s)
     gauge_set(&p->stats.retention_percentage, s->percentage);
 }
 
+static uint64_t memory_limit(const struct options *o)
+{
+    return o->memory_limit_bytes > 0 ? (uint64_t)o->memory_limit_bytes : 0;
+}
+
 static bool open_store(struct prometheus_half *p, struct err *err)
 {
     const struct options *o = p->o.options;
     if (!fs_mkdir_all(p->o.fs, o->tsdb_path, err))
         return false;
+    const struct protection_options protection = { .loop = p->o.loop, .fs = p->o.fs, .dir = o->tsdb_path, .limit_bytes = memory_limit(o),
+                                                   .reload = p->o.reload, .registry = p->o.registry, .db = &p->db };
+    p->queries.protection = protection_new(&protection);
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     const struct tsdb_options t = {
@@ -247,7 +255,7 @@ unsigned prometheus_promql_features(const struct features *f)
 
 /* People's queries may hold half of the memory that there is, at most PROMQL_MEMORY_MAX: rules, scrapes and the alert half go on
  * whatever they ask. */
-static size_t queries_memory(struct fs *fs)
+static size_t queries_memory(struct fs *fs, uint64_t limit)
 {
     struct buf text = { 0 };
     struct err ignored;
@@ -256,6 +264,8 @@ static size_t queries_memory(struct fs *fs)
         num_parse_u64(str_trim(buf_view(&text)), 10, &most) && most < machine)
         machine = most;
     buf_deinit(&text);
+    if (limit && limit < machine)
+        machine = limit;
     return machine / 2 < PROMQL_MEMORY_MAX ? (size_t)(machine / 2) : PROMQL_MEMORY_MAX;
 }
 
@@ -291,7 +301,7 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
     p->api.features_json = feature_list_json(&p->arena, o, p->o.features, p->api.features);
     p->api.lookback_ms = o->query_lookback_delta_ms;
     p->api.timeout_ms = o->query_timeout_ms;
-    p->api.budget.max_bytes = queries_memory(p->o.fs);
+    p->api.budget.max_bytes = queries_memory(p->o.fs, memory_limit(o));
     p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
     atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
@@ -428,7 +438,7 @@ static bool open_shipping(struct prometheus_half *p, struct err *err)
 static bool start_store_api(struct prometheus_half *p, struct err *err)
 {
     const struct store_api_options o = { .options = p->o.options, .api = &p->api, .fs = p->o.fs, .reload = p->o.reload,
-                                         .loop_metrics = p->o.loop_metrics };
+                                         .loop_metrics = p->o.loop_metrics, .protection = p->queries.protection };
     return store_api_start(&o, &p->store_api, err);
 }
 
@@ -584,6 +594,7 @@ void prometheus_half_stop(struct prometheus_half *p)
     discovery_stats_free(p->discovery);
     if (p->db)
         tsdb_close(p->db);
+    protection_free(p->queries.protection);
     shipping_free(p->shipping);
     loop_free(p->loop);
     if (p->api.cors_origin)

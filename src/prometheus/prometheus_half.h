@@ -23,6 +23,7 @@ struct prometheus_half_options {
     void *tell_arg;
     const struct config *config;
     struct fs *fs;
+    struct loop *loop; /* main's */
     uint64_t seed;
     struct str hostname, external_url;
     struct wire_time started;

@@ -29,7 +29,10 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
 {
     struct store_api *s = arg;
     struct store_part *part = ARENA_NEW(a, struct store_part);
+    const char *refusal = protection_refuses_queries(s->o.protection);
     (void)warnings;
+    if (refusal)
+        return err_set(err, ERR_UNAVAILABLE, "%s", refusal);
     if (!external_labels(s, a, &part->external))
         return err_set(err, ERR_UNAVAILABLE, "the server is starting");
     if (!storage_querier(s->o.api->local, a, q->mint, q->maxt, &part->querier, err))

@@ -8,6 +8,7 @@
 #include "base/fs.h"
 #include "io/loop.h"
 #include "process/options.h"
+#include "process/protection.h"
 #include "process/reload.h"
 
 struct store_api;
@@ -17,6 +18,7 @@ struct store_api_options {
     struct fs *fs;
     struct reload *reload;   /* whose configuration has the external labels */
     struct loop_metrics *loop_metrics;
+    const struct protection *protection;
 };
 /* *out is NULL if no address is given. */
 MUST_CHECK bool store_api_start(const struct store_api_options *o, struct store_api **out, struct err *err);

@@ -192,6 +192,7 @@ static bool count_refusal(struct intake *in, enum append_status status, struct e
 {
     struct scrape_stats *st = in->page.stats;
     switch (status) {
+    case APPEND_SERIES_CAPPED: /* the store counts them; the next page tries again */
     case APPEND_OK: return true;
     case APPEND_OUT_OF_ORDER:
         in->counts.out_of_order++;

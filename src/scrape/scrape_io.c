@@ -183,6 +183,7 @@ static void append_report(struct scrape *s, enum report which, wall_ms t, double
     if (status == APPEND_UNKNOWN_SERIES) {
         arena_reset(&sh->memory);
         ls = series_of_report(s->target->visible, report_names[which], &sh->memory);
+        s->appender->options.is_vital = true; /* reports end the batch */
         append_sample(s->appender, &s->reports[which], &ls, t, v); /* refused if the target has come back meanwhile */
     }
 }

@@ -237,11 +237,13 @@ enum append_status {
     APPEND_EXEMPLAR_OUT_OF_ORDER,
     APPEND_EXEMPLAR_TOO_LONG,
     APPEND_REFUSED,       /* the store takes nothing now: its bound on memory is reached while the disk is full */
+    APPEND_SERIES_CAPPED, /* the series is new, and memory is short; others are taken */
 };
 
 struct append_options {
     bool discard_out_of_order; /* refuse what is out of order even if there is a window for it (rules, stale markers) */
     bool may_be_refused;       /* which nobody counts then */
+    bool is_vital;             /* alerts depend on it: never APPEND_SERIES_CAPPED (rules, `up`) */
 };
 
 struct appender {

@@ -464,6 +464,16 @@ struct storage *tsdb_storage(struct tsdb *db)
     return &db->base;
 }
 
+void tsdb_cap_series(struct tsdb *db, bool capped)
+{
+    atomic_store(&db->head.series_capped, capped);
+}
+
+uint64_t tsdb_vacant_bytes(struct tsdb *db)
+{
+    return (uint64_t)head_vacant_slots(&db->head) * 2 * sizeof(struct head_series); /* the record, and as much in pools and tables */
+}
+
 void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms, uint64_t retention_bytes,
                       size_t exemplars_max)
 {

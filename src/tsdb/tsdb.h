@@ -57,6 +57,10 @@ MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb
 /* All queriers and appenders have ended. Writes the snapshot if asked for. */
 void tsdb_close(struct tsdb *db);
 struct storage *tsdb_storage(struct tsdb *db); /* it answers the operator, too: storage/admin.h */
+/* The head keeps the room of series that have left for those to come: about so much. Capped, it takes new series into that room only
+ * (APPEND_SERIES_CAPPED). Any thread. */
+uint64_t tsdb_vacant_bytes(struct tsdb *db);
+void tsdb_cap_series(struct tsdb *db, bool capped);
 /* What a reload may change. */
 void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retention_ms, uint64_t retention_bytes,
                       size_t exemplars_max);

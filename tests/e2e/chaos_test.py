@@ -114,7 +114,7 @@ class World(NetCluster):
         Resolver(here, {"pager.test": [here], **{f"n{n.index}.test": [n.host] for n in self.nodes}}.get)
         self.bucket, self.targets = S3(here), Targets(here)
         self.config = self.config.replace(here, "pager.test") + self.targets.config
-        flags = ["--web.enable-remote-write-receiver", "--rules.alert.resend-delay=3s", f"--objstore.config={self.bucket.config}",
+        flags = ["--web.enable-remote-write-receiver", "--rules.alert.resend-delay=3s", "--sandbox", f"--objstore.config={self.bucket.config}",
                  *[f"--storage.tsdb.{m}-block-duration={min(seconds // 3, 120)}s" for m in ("min", "max")]]
         resolv = write_file("resolv.conf", f"nameserver {here}\n")
         self.nodes = [Replica(self, i, disk, resolv, flags) for i, disk in enumerate(disks)]

@@ -25,7 +25,7 @@ static void work_clean(struct api_call *c)
 void v1_clean_tombstones(struct api_call *c)
 {
     if (admin_open(c))
-        v1_run(c, work_clean);
+        v1_run_upkeep(c, work_clean);
 }
 
 static void work_delete(struct api_call *c)
@@ -48,7 +48,7 @@ void v1_delete_series(struct api_call *c)
              v1_any_match_params(c, &sets, &n)) {
         c->job->mint = mint;
         c->job->maxt = maxt;
-        v1_run(c, work_delete);
+        v1_run_upkeep(c, work_delete);
     }
 }
 
@@ -81,5 +81,5 @@ void v1_snapshot(struct api_call *c)
         v1_bad(c, "invalid parameter \"skip_head\": unable to parse boolean: strconv.ParseBool: parsing \"%.*s\": invalid syntax",
                STR_ARG(skip));
     else
-        v1_run(c, work_snapshot);
+        v1_run_upkeep(c, work_snapshot);
 }

@@ -132,6 +132,12 @@ struct api_v1_job *v1_job(struct api_call *c)
     return c->job;
 }
 
+void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c))
+{
+    v1_job(c)->is_upkeep = true;
+    v1_run(c, work);
+}
+
 void v1_run_write(struct api_call *c, void (*work)(struct api_call *c))
 {
     v1_job(c)->threads = API_V1_WRITES;

@@ -216,7 +216,7 @@ void v1_status_tsdb(struct api_call *c)
         return;
     }
     v1_job(c)->limit = (size_t)limit;
-    v1_run(c, work_status_tsdb);
+    v1_run_upkeep(c, work_status_tsdb);
 }
 
 void v1_status_blocks(struct api_call *c)

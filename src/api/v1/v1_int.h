@@ -70,6 +70,7 @@ MUST_CHECK bool v1_plain_match_params(struct api_call *c, struct matchers **sets
 
 struct api_v1_job *v1_job(struct api_call *c); /* the call's job, made when first asked for */
 void v1_run(struct api_call *c, void (*work)(struct api_call *c)); /* goes on in `work`, there */
+void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c)); /* the same, and never shed */
 void v1_run_write(struct api_call *c, void (*work)(struct api_call *c)); /* the same, on a thread for writes */
 void v1_run_read(struct api_call *c, void (*work)(struct api_call *c));  /* .. for remote reads */
 

@@ -136,6 +136,8 @@ static const struct flag flags[] = {
     F(STR, cluster_secret_key_file, "cluster.secret-key-file", "", "File of base64 keys (one a line, the first encrypts): encrypts the gossip between tocsin nodes."),
     F(BOOL, cluster_require_secret, "cluster.require-secret", "false", "Exchange alerts with other nodes only if the cluster has a secret (keys, or mutual TLS). Always so once the web configuration asks for passwords or certificates."),
 
+    F(BYTES, memory_limit_bytes, "memory.limit", NULL, "Memory to stay within: from 80% of it queries are refused, from 90% new series, too. Rules and alerts go on.", .placeholder = "SIZE"),
+    F(BOOL, sandbox, "sandbox", "false", "Write only to the data folders and the configured logs, and start no programs (Landlock and seccomp, where the kernel has them)."),
     F(STRS, enable_features, "enable-feature", NULL, "Comma separated feature names to enable.", .placeholder = "NAME,.."),
     F(BOOL, auto_gomaxprocs, "auto-gomaxprocs", "true", "Accepted for compatibility.", .inactive = true),
     F(BOOL, auto_gomemlimit, "auto-gomemlimit", "true", "Accepted for compatibility.", .inactive = true),

@@ -6,6 +6,7 @@
 #include "ctl/ctl.h"
 #include "ctl/flag.h"
 #include "io/clock_io.h"
+#include "io/crash.h"
 #include "io/signals.h"
 #include "process/options.h"
 #include "cmd/tocsin/roles.h"
@@ -44,13 +45,14 @@ static const struct stand_in *called_as(const char *path)
     return NULL;
 }
 
-/* Where a service keeps its files: an argument that names another place wins, as none can be given twice. */
-static bool place_of_service(void *arg, struct str flag, struct str *value)
+/* What a service or an image sets: an argument that says otherwise wins, as none can be given twice. */
+static bool default_of_service(void *arg, struct str flag, struct str *value)
 {
     (void)arg;
     const char *variable = str_eq(flag, STR("config.file"))         ? "TOCSIN_CONFIG_FILE"
                            : str_eq(flag, STR("storage.path"))      ? "TOCSIN_STORAGE_PATH"
                            : str_eq(flag, STR("storage.tsdb.path")) ? "TOCSIN_STORAGE_TSDB_PATH"
+                           : str_eq(flag, STR("sandbox"))           ? "TOCSIN_SANDBOX"
                                                                     : NULL;
     const char *text = variable ? getenv(variable) : NULL;
     if (text)
@@ -117,11 +119,13 @@ int main(int argc, char **argv)
         return ctl_main(argc, argv, TOCSIN_COMMIT);
     mem_return_large();
     signals_block();
+    if (!str_eq(str_c(getenv("TOCSIN_CORE_DUMPS")), STR("true")))
+        crash_forbid_dumps();
     const struct role *role = argc > 1 ? role_find(str_c(argv[1])) : NULL;
     if (role)
         return role_main(role, argc, argv);
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct command_line cl = { .arena = &arena, .values = &options, .source = place_of_service };
+    struct command_line cl = { .arena = &arena, .values = &options, .source = default_of_service };
     const struct stand_in *as = called_as(argc > 0 ? argv[0] : "");
     int code;
     if (!command_line_parse(&cl, &tocsin_command, argc, argv, &err)) {

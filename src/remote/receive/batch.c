@@ -73,6 +73,7 @@ bool in_batch_refused(struct in_batch *in, enum append_status status, struct lab
 {
     const struct err *detail = &in->appender->detail;
     struct str why = detail->code ? err_text(detail) : append_status_text(status), series = in_batch_show(in, ls);
+    in->partial |= status == APPEND_SERIES_CAPPED; /* rules need the series that are known; a retry would hold them up, too */
     return in_batch_problem(in, status == APPEND_REFUSED ? 503 : 400, "%.*s for series %.*s", STR_ARG(why), STR_ARG(series));
 }
 

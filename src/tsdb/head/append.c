@@ -106,6 +106,7 @@ static enum append_status refuse(struct head_appender *a, enum append_status s)
     case APPEND_OUT_OF_ORDER: counter_add_shared(&st->out_of_order, 1); break;
     case APPEND_TOO_OLD: counter_add_shared(&st->too_old, 1); break;
     case APPEND_DUPLICATE: counter_add_shared(&st->duplicates, 1); break;
+    case APPEND_SERIES_CAPPED:
     case APPEND_REFUSED: counter_add_shared(&st->refused, 1); break;
     case APPEND_EXEMPLAR_OUT_OF_ORDER: counter_add_shared(&st->exemplars_out_of_order, 1); break;
     case APPEND_OK:
@@ -244,10 +245,11 @@ static struct head_series *target(struct head_appender *a, series_ref *ref, cons
             *status = refuse(a, APPEND_BAD_LABELS);
             return NULL;
         }
+        bool make = a->base.options.is_vital || !atomic_load_explicit(&h->series_capped, memory_order_relaxed) || head_vacant_slots(h) > 0;
         do { /* found dead: it is on its way out of the tables */
-            s = head_series_get(h, *ls, 0, true, &created, slot);
+            s = head_series_get(h, *ls, 0, make, &created, slot);
             if (!s) {
-                *status = refuse(a, APPEND_REFUSED);
+                *status = refuse(a, make ? APPEND_REFUSED : APPEND_SERIES_CAPPED);
                 return NULL;
             }
             *ref = head_handle(*slot, s->ref);

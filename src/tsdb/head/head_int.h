@@ -136,6 +136,7 @@ struct head {
     _Atomic int64_t mint, maxt, min_valid; /* TIME_NONE_* when empty; min_valid INT64_MIN at first */
     _Atomic int64_t ooo_mint, ooo_maxt;
     _Atomic int64_t ooo_window;
+    atomic_bool series_capped; /* tsdb_cap_series() */
     struct isolation isolation;
     struct rwlock index_lock;
     struct memindex index;
@@ -185,6 +186,12 @@ static inline struct head_series *head_at(const struct head *h, uint32_t slot)
 static inline uint32_t head_slots(struct head *h)
 {
     return atomic_load_explicit(&h->slots_count, memory_order_acquire);
+}
+/* Those of series that have left. Without the lock, so it may be off by the series that are just being made. */
+static inline uint32_t head_vacant_slots(struct head *h)
+{
+    uint32_t slots = head_slots(h), series = (uint32_t)gauge_get(&h->stats.series);
+    return slots > series ? slots - series : 0;
 }
 static inline uint64_t series_ref_load(const struct head_series *s)
 {

@@ -1,0 +1,286 @@
+#!/usr/bin/env python3
+# build: release
+"""How a server protects itself and its machine: --memory.limit, protective mode, --sandbox, core dumps; and where it can be made to call."""
+import glob
+import platform
+import resource
+import struct
+from pathlib import Path
+
+from harness import *
+from net_lib import bind, need_own_mounts, own_mounts
+from tsdb_lib import write_request
+
+PATIENCE = 60
+SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}  # the search for leaks traces the process
+
+
+class Both:
+    """A server with both halves, and a rule that pages for `trouble`. Its files come as those of a config map do."""
+
+    def __init__(self, *flags):
+        self.sink, self.data, self.map, self.flags = Sink(), scratch(), Path(scratch()), flags
+        for name in ("config.yml", "rules.yml"):
+            (self.map / name).symlink_to("..data/" + name)
+        self.configure()
+
+    def configure(self, hook=None, settings=None, **more):
+        new = Path(tempfile.mkdtemp(prefix="..", dir=self.map))
+        (new / "rules.yml").write_text("groups: [{name: g, rules: [{alert: Trouble, expr: trouble > 0}]}]")
+        (new / "config.yml").write_text(json.dumps({
+            "global": {"evaluation_interval": "200ms", "scrape_interval": "1s", **(settings or {})}, "rule_files": ["rules.yml"],
+            "route": {"receiver": "r", "group_wait": "0s", "group_by": ["..."]},
+            "receivers": [{"name": "r", "webhook_configs": [hook or {"url": self.sink.url}]}], **more}))
+        (self.map / "..next").symlink_to(new.name)
+        (self.map / "..next").rename(self.map / "..data")
+
+    def start(self, **how):
+        self.port = free_port()
+        self.process = Process([os.path.abspath(TOCSIN), f"--config.file={self.map}/config.yml", f"--storage.path={self.data}/alerts",
+                                f"--storage.tsdb.path={self.data}/store", f"--web.listen-address=127.0.0.1:{self.port}", "--cluster.listen-address=",
+                                "--web.enable-remote-write-receiver", "--web.enable-lifecycle", "--web.enable-admin-api",
+                                "--scrape.discovery-reload-interval=100ms", *self.flags], cwd=self.data, **how)
+        wait_for("the server", lambda: call(self.port, "GET", "/-/ready")[0] == 200, PATIENCE)
+        return self
+
+    def die(self, of):
+        self.process.signal(of)
+        self.process.p.wait(PATIENCE)
+
+    def reload(self):
+        status, _, body = call(self.port, "POST", "/-/reload")
+        assert status == 200, body
+
+    def write(self, **values):
+        body = write_request([({"__name__": name}, [(int(time.time() * 1000), v)]) for name, v in values.items()])
+        return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"})[0]
+
+    def query(self, text="1"):
+        return call(self.port, "GET", "/api/v1/query?query=" + text)
+
+    def metric(self, name):
+        return sum(v for series, v in samples(self.port).items() if series.partition("{")[0] == name)
+
+    def pages(self, name):
+        wait_for("a page for " + name, lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()), PATIENCE)
+
+
+class Site:
+    """Answers a GET with page(path), which is (status, headers, text), and keeps who asked with what."""
+
+    def __init__(self, page):
+        self.asked = asked = []
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                asked.append((self.path, self.headers.get("Authorization")))
+                status, headers, text = page(self.path)
+                self.send_response_only(status)
+                for header in {"Content-Type": "text/plain; version=0.0.4", "Content-Length": len(text), **headers}.items():
+                    self.send_header(*header)
+                self.end_headers()
+                self.wfile.write(text.encode())
+
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.address = f"127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+
+    def job(self, name):
+        return {"job_name": name, "metrics_path": "/" + name, "static_configs": [{"targets": [self.address]}]}
+
+
+class Reading:
+    """A file of /proc that says what the test wants, to the server alone."""
+
+    def __init__(self, path, text):
+        need_own_mounts()
+        self.path, self.file = path, tempfile.NamedTemporaryFile(dir=scratch(), delete=False)
+        self.say(text)
+        if subprocess.run(["true"], preexec_fn=self.mount).returncode:
+            raise Skip("nothing can be mounted over " + path)
+
+    def say(self, text):
+        os.pwrite(self.file.fileno(), text.ljust(40).encode(), 0)
+
+    def mount(self):
+        own_mounts()
+        bind(self.file.name, self.path)
+
+
+# ---- memory ----
+
+def queries_are_shed_then_new_series_and_alerts_never():
+    memory, site = Reading("/proc/self/statm", "0 0 0"), Site(lambda _: (200, {}, "scraped 1\n"))
+    s = Both(f"--memory.limit={100_000 * resource.getpagesize()}B").start(preexec=memory.mount)
+
+    def use(percent, level):
+        memory.say(f"0 {500 + percent}000 500000")  # mapped files do not count
+        wait_for(f"level {level}", lambda: s.metric("tocsin_memory_shedding") == level, PATIENCE, 0.1)
+    use(85, 1)
+    assert s.query()[0] == 503 and b"--memory.limit" in s.query()[2]
+    assert s.write(trouble=0) == 204 and get_json(s.port, "/api/v1/status/tsdb")
+    use(95, 2)
+    assert s.write(new=1, trouble=1) == 400
+    s.pages("Trouble")
+    s.configure(scrape_configs=[site.job("j")])
+    s.reload()
+    wait_for("a scrape", lambda: s.metric("tocsin_tsdb_refused_samples_total") > 1, PATIENCE)
+
+    def names():
+        return {m["name"] for m in get_json(s.port, "/api/v1/status/tsdb?limit=99")["data"]["seriesCountByMetricName"]}
+    wait_for("the series of alerting", lambda: {"up", "ALERTS"} <= names(), PATIENCE)
+    assert not {"new", "scraped"} & names()
+    use(10, 0)
+    assert s.write(new=1) == 204
+    wait_for("what was left out", lambda: b"scraped" in s.query("scraped")[2], PATIENCE)
+    assert s.process.output().count("limit_bytes=") == 4 and s.process.stop() == 0
+
+
+def the_memory_is_the_process_s_own():
+    s = Both("--memory.limit=100KB").start()
+    wait_for("shedding", lambda: s.metric("tocsin_memory_shedding") == 2, PATIENCE)
+
+
+def a_flood_of_series_is_stopped_and_got_over():
+    if not OPT.long:
+        raise Skip("waits for the store's maintenance: with --long")
+    s = Both("--memory.limit=100MB", "--storage.tsdb.min-block-duration=10s").start()
+    assert any(s.write(trouble=0, **{f"one_of_a_flood_of_series_{batch}_{i}": 1 for i in range(5000)}) == 400 for batch in range(200))
+    assert s.query()[0] == 503 and s.write(trouble=1) == 204
+    print(f"     {s.metric('prometheus_tsdb_head_series'):.0f} series taken")
+    s.pages("Trouble")
+    wait_for("queries", lambda: s.write(trouble=1) and s.query()[0] == 200, 300, 1)
+    assert s.write(new=1) == 204
+    print("    ", *[line for line in Path(f"/proc/{s.process.pid}/status").read_text().splitlines() if line.startswith(("VmHWM", "RssAnon"))])
+
+
+# ---- deaths ----
+
+def three_crashes_start_protective_mode_and_a_reload_ends_it():
+    s = Both().start()
+    for of in (signal.SIGKILL,) * 4 + (signal.SIGABRT, signal.SIGSEGV, signal.SIGABRT):
+        assert s.query()[0] == 200 and "protective" not in s.process.output()
+        s.die(of)
+        s.start()
+    assert "Starting in protective mode" in s.process.output() and s.metric("tocsin_protective_mode") == 1
+    assert s.query()[0] == 503 and s.write(trouble=1) == 204
+    post_alerts(s.port, alert("Sent"))
+    s.pages("Sent")
+    time.sleep(0.5)  # two turns of the rule
+    assert s.metric("prometheus_rule_evaluations_total") == 0
+    if OPT.long:
+        wait_for("rules, by themselves", lambda: s.metric("prometheus_rule_evaluations_total"), 60 + PATIENCE, 1)
+        wait_for("queries, by themselves", lambda: s.query()[0] == 200, 300, 1)
+    s.reload()
+    s.pages("Trouble")
+    assert s.query()[0] == 200 and s.process.stop() == 0
+    assert s.start().metric("tocsin_protective_mode") == 0
+
+
+def kills_for_memory_count_and_rules_run_at_every_other_start():
+    kills, s = Reading("/proc/vmstat", "oom_kill 0"), Both()
+    for n in range(4):
+        assert s.start(preexec=kills.mount).metric("tocsin_protective_mode") == (n == 3)
+        s.die(signal.SIGKILL)
+        kills.say(f"oom_kill {n + 1}")
+    s.start(preexec=kills.mount)
+    assert 'last="out of memory"' in s.process.output() and s.query()[0] == 503 and s.write(trouble=1) == 204
+    s.pages("Trouble")
+
+
+def a_crash_dumps_no_core():
+    def allow_cores():
+        resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
+    s = Both()
+    for wanted in (True, False):
+        pid = s.start(preexec=allow_cores, env={"TOCSIN_CORE_DUMPS": str(wanted).lower()}).process.pid
+        assert int(Path(f"/proc/{pid}/coredump_filter").read_text(), 16) == wanted * int(Path("/proc/self/coredump_filter").read_text(), 16)
+        s.die(signal.SIGKILL if wanted else signal.SIGABRT)
+    assert s.process.p.returncode == -signal.SIGABRT and not glob.glob(s.data + "/core*")
+
+
+# ---- the sandbox ----
+
+def in_the_sandbox_a_reload_may_name_new_files():
+    s, far = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
+    if "landlock=true seccomp=true" not in s.process.output():
+        assert "The sandbox does without" in s.process.output()
+        raise Skip("the kernel has no Landlock or no seccomp")
+    (far / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
+    s.configure({"url_file": f"{far}/url"}, {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
+                event_recorder={"file_outputs": [{"path": f"{far}/events"}]}, scrape_configs=[Site(lambda _: (500, {}, "")).job("j")])
+    s.reload()
+    s.configure(not_a_section=1)  # what is in force counts, not what is on the disk now
+    assert s.write(trouble=1) == 204
+    s.pages("Trouble")
+    for name in ("queries", "scrapes", "events"):
+        wait_for("the log of " + name, (far / name).read_text, PATIENCE)
+    (far / "events").rename(far / "events.1")
+    post_alerts(s.port, alert("AfterRotation"))
+    wait_for("a new log of events", (far / "events").read_text, PATIENCE)
+    assert call(s.port, "POST", "/api/v1/admin/tsdb/snapshot")[0] == 200
+    shutil.rmtree(s.data + "/store/snapshots")
+    os.symlink(far, s.data + "/store/snapshots")
+    assert b"permission denied" in call(s.port, "POST", "/api/v1/admin/tsdb/snapshot")[2]
+    assert s.process.stop() == 0
+
+
+def a_kernel_without_landlock_is_said_and_served():
+    def old_kernel():
+        """Call 444, landlock_create_ruleset, fails with ENOSYS."""
+        steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7fff0000)]
+        code, prctl = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps)), ctypes.CDLL(None).prctl
+        no_new_privileges, set_seccomp = 38, 22
+        prctl(no_new_privileges, *map(ctypes.c_long, (1, 0, 0, 0)))
+        prctl(set_seccomp, ctypes.c_long(2), struct.pack("HP", len(steps), ctypes.addressof(code)))
+    if platform.machine() not in ("x86_64", "aarch64"):
+        raise Skip("no filter for this processor")
+    s = Both().start(env=SANDBOX, preexec=old_kernel)
+    assert "does without Landlock" in s.process.output() and s.write(trouble=1) == 204
+    s.pages("Trouble")
+    assert "sandbox" not in Both("--no-sandbox").start(env=SANDBOX).process.output()
+
+
+# ---- whom it calls ----
+
+def an_alert_chooses_the_address_only_where_the_url_is_a_template():
+    s, inner = Both().start(), Sink()
+    post_alerts(s.port, {**alert("Plain", {"url": inner.url}, {"runbook_url": inner.url}), "generatorURL": inner.url})
+    s.pages("Plain")
+    assert not inner.calls
+    s.configure({"url": "{{ .CommonLabels.to }}", "http_config": {"authorization": {"credentials": "hush"}}})
+    s.reload()
+    post_alerts(s.port, alert("Steered", {"to": inner.url}))
+    assert wait_for("the call", lambda: inner.calls, PATIENCE)[0][2]["Authorization"] == "Bearer hush"
+
+
+def who_answers_discovery_chooses_the_targets():
+    s, inner = Both(), Site(lambda _: (200, {}, ""))
+    groups = [{"targets": [inner.address], "labels": {"__metrics_path__": path}} for path in ("/admin", "/forbidden")]
+    registry = Site(lambda _: (200, {"Content-Type": "application/json"}, json.dumps(groups)))
+    s.configure(scrape_configs=[{"job_name": "j", "http_sd_configs": [{"url": "http://" + registry.address}], "authorization": {"credentials": "hush"},
+                                 "relabel_configs": [{"action": "keep", "source_labels": ["__metrics_path__"], "regex": "/admin"}]}])
+    s.start()
+    wait_for("two scrapes", lambda: len(inner.asked) > 1, PATIENCE)
+    assert set(inner.asked) == {("/admin", "Bearer hush")}
+
+
+def a_redirect_leads_to_any_address_but_only_by_http():
+    s, inner = Both(), Site(lambda _: (200, {}, "private page\n"))
+    places = {"http": f"http://{inner.address}/", "file": "file:///etc/passwd", "gopher": f"gopher://{inner.address}/"}
+    target = Site(lambda path: (302, {"Location": places[path[1:]]}, ""))
+    s.configure(scrape_configs=[target.job(name) for name in places])
+    s.start()
+
+    def errors():
+        return {t["scrapePool"]: t["lastError"] for t in get_json(s.port, "/api/v1/targets")["data"]["activeTargets"]}
+    for job, text in (("http", "private"), ("file", "unsupported protocol scheme"), ("gopher", "unsupported protocol scheme")):
+        wait_for(f"{job}: {text}", lambda: text in errors()[job], PATIENCE, 0.1)
+
+
+if __name__ == "__main__":
+    main([queries_are_shed_then_new_series_and_alerts_never, the_memory_is_the_process_s_own, a_flood_of_series_is_stopped_and_got_over,
+          three_crashes_start_protective_mode_and_a_reload_ends_it, kills_for_memory_count_and_rules_run_at_every_other_start,
+          a_crash_dumps_no_core, in_the_sandbox_a_reload_may_name_new_files, a_kernel_without_landlock_is_said_and_served,
+          an_alert_chooses_the_address_only_where_the_url_is_a_template, who_answers_discovery_chooses_the_targets,
+          a_redirect_leads_to_any_address_but_only_by_http])
