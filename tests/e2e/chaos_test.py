@@ -245,9 +245,10 @@ class Trouble:
         self.load.samples[node.index].clear()
         node.restart()
         wait_for(f"{node.name} starts or ends", lambda: not node.alive() or node.status(), 60, 0.1)
-        if named := re.search(r"corrupted block (\w{26})", "" if node.alive() else node.output()):  # as Prometheus: it is the operator's to remove
-            self.starts_refused += 1
-            shutil.rmtree(f"{node.store}/{named[1]}")
+        if named := re.search(r"corrupted block (\w{26})|backfill checkpoint", "" if node.alive() else node.output()):
+            self.starts_refused += 1  # as by Prometheus: what follows is an operator's work
+            for folder in [named[1]] if named[1] else ["wal", "chunks_head"]:
+                shutil.rmtree(f"{node.store}/{folder}")
             node.restart()
 
     def pause(self, node, _):
@@ -391,7 +392,7 @@ def play(seconds, seed):
         result["samples"] = load.samples_checked
         result["samples lost"] = [(name, t, trouble.around(t - 1, t + 1)) for name, t in load.samples_lost]
         result["blocks"], result["blocks not in the bucket"] = len(blocks), not_shipped(world, blocks)
-        result["starts refused for a damaged block"] = trouble.starts_refused
+        result["starts refused for a damaged block or checkpoint"] = trouble.starts_refused
         result["faults"] = dict(collections.Counter(f.kind for f in trouble.faults))
         return result
 
