@@ -304,7 +304,8 @@ static void settle(struct cache_walk *w)
         w->moved_capacity = mem_grow(w->moved_capacity, c->n);
         w->moved = mem_realloc_array(w->moved, w->moved_capacity, sizeof *w->moved);
     }
-    memset(w->places, 0, c->n * sizeof *w->places);
+    if (c->n)
+        memset(w->places, 0, c->n * sizeof *w->places);
     for (size_t i = 0; i < w->order_n; i++) {
         uint32_t from = w->order[i];
         if (w->places[from] == 0) {
