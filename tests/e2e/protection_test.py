@@ -207,14 +207,17 @@ def in_the_sandbox_a_reload_may_name_new_files():
         assert "The sandbox does without" in s.process.output()
         raise Skip("the kernel has no Landlock or no seccomp")
     (far / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
-    s.configure({"url_file": f"{far}/url"}, {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
-                event_recorder={"file_outputs": [{"path": f"{far}/events"}]}, scrape_configs=[Site(lambda _: (500, {}, "")).job("j")])
+    s.configure(None, {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
+                scrape_configs=[Site(lambda _: (500, {}, "")).job("j")])
+    s.reload()
+    for name in ("queries", "scrapes"):
+        wait_for("the log of " + name, (far / name).read_text, PATIENCE)
+    s.configure({"url_file": f"{far}/url"}, event_recorder={"file_outputs": [{"path": f"{far}/events"}]})
     s.reload()
     s.configure(not_a_section=1)  # what is in force counts, not what is on the disk now
     assert s.write(trouble=1) == 204
     s.pages("Trouble")
-    for name in ("queries", "scrapes", "events"):
-        wait_for("the log of " + name, (far / name).read_text, PATIENCE)
+    wait_for("the log of events", (far / "events").read_text, PATIENCE)
     (far / "events").rename(far / "events.1")
     post_alerts(s.port, alert("AfterRotation"))
     wait_for("a new log of events", (far / "events").read_text, PATIENCE)
