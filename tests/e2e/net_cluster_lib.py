@@ -43,7 +43,7 @@ class NetNode(Node):
         return {s["id"] for s in self.ask("GET", "/api/v2/silences") if s["status"]["state"] == state}
 
     def make_silence(self, tag):
-        return self.ask("POST", "/api/v2/silences", silence({"tag": tag}))["silenceID"]
+        return self.ask("POST", "/api/v2/silences", silence({"tag": tag}, ends=time.time() + 30 * 86400))["silenceID"]
 
 
 class NetCluster(Cluster):
