@@ -1,7 +1,8 @@
 /* W1  Exactly one of two: an ask is under way, or `retry` says when the next begins.
  * W2  An object that a list does not have is deleted when the list is complete, never before.
  * W3  A version is taken over only after its event has been handled, so that nothing is skipped when a watch breaks.
- * W4  After an error in a watch comes a list: from the same version on it would meet the same again. But a busy server is spared that. */
+ * W4  After an error in a watch comes a list: from the same version on it would meet the same again. But a busy server is spared that.
+ * W5  Only a watch that worked ends the back-off: else lists that succeed and watches that fail would take turns every second. */
 #include "discovery/kubernetes/watch.h"
 
 #include "base/log.h"
@@ -276,7 +277,6 @@ static bool check_list(struct k8s_watch *w, const struct answer *r, struct err *
 
 static void end_list(struct k8s_watch *w)
 {
-    w->backoff_ms = 0;
     if (w->next_page.n) {
         ask(w);
         return;

@@ -7,6 +7,7 @@
 
 #include "api/v1.h"
 #include "storage/memory.h"
+#include "remote/receive.h"
 
 #define NOW INT64_C(1700000000000)
 
@@ -225,7 +226,8 @@ static void requests_that_unpack_to_too_much_are_refused(void **state)
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     struct storage *st = memory_storage_new();
-    struct api_v1 v = { .storage = st, .run = run_at_once, .receive_enabled = true };
+    struct api_v1 v = { .storage = st, .run = run_at_once, .receive_enabled = true,
+                        .receiver = receiver_new(&(struct receiver_options){ .storage = st }) };
     const struct http_request req = { .arena = &a, .method = STR("POST"), .body = STR("\x80\xc2\xd7\x2f\x04xx") };
     struct http_response res = { 0 };
     struct api_call c = { .req = &req, .res = &res, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish };
@@ -233,6 +235,7 @@ static void requests_that_unpack_to_too_much_are_refused(void **state)
     assert_int_equal(res.status, 400);
     assert_true(str_contains(buf_view(&res.body), STR("limit")));
     buf_deinit(&res.body);
+    receiver_free(v.receiver);
     memory_storage_free(st);
     arena_deinit(&a);
 }
