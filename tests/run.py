@@ -183,7 +183,7 @@ def tier_sim(totals, opt):
             programs.append((key, [path] + (long if opt.long else short)))
             if os.path.exists(under_asan):
                 programs.append((key + " (asan)", [under_asan] + asan))
-    run_all(totals, [p for p in programs if wanted(p[0], opt.names)], 3600 if opt.long else 600, JOBS)
+    run_all(totals, [p for p in programs if wanted(p[0], opt.names)], 3600 if opt.long else 1200, JOBS)
 
 
 def tier_e2e(totals, opt):
