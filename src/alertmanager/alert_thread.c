@@ -191,7 +191,7 @@ static void perform_kept(struct alert_thread *t, struct keeper_effect *e)
             events_silence(&t->events, clock_agreed(), e->change.silence, e->change.kind == SILENCE_UPDATED);
         break;
     case KEEPER_ALERT:
-        history_log_alert(t->history, clock_agreed_ms(), e->alert, e->fires);
+        history_log_alert(t->history, clock_agreed_ms(), e->alert, e->fires, e->ended);
         if (!e->fires && t->acks)
             alert_rounds_soon(t);
         break;

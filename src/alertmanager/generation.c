@@ -52,7 +52,8 @@ static void build_receiver(struct generation *g, const struct config_receiver *f
             const struct receiver_common *common = config;
             v[n++] = (struct notify_integration){ .row = receiver_rows[k], .config = config,
                                                   .name = receiver_config_rows[k].name, .idx = u32_from_size(i),
-                                                  .send_resolved = common->send_resolved };
+                                                  .send_resolved = common->send_resolved,
+                                                  .alerts_max = receiver_rows[k]->alerts_max ? receiver_rows[k]->alerts_max(config) : 0 };
         }
     *to = (struct notify_receiver){ .name = from->name, .v = v, .n = n };
     g->integrations += n;

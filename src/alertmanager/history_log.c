@@ -23,6 +23,7 @@ struct history_log {
     struct thread thread;
     struct loop_call stop;
     struct arena arena;
+    struct buf list; /* of the event in the making */
     struct str_list members; /* names that were there last, in memory of their own */
     struct buf names;
     struct str self; /* one of them; empty: there is no cluster */
@@ -191,20 +192,23 @@ void history_log_notice(struct history_log *l, wall_ms now, const struct notify_
     if (l->retention_ms == 0 || (!sent && n->kind != NOTIFY_NOTICE_RETRY && n->kind != NOTIFY_NOTICE_REFUSED))
         return;
     arena_reset(&l->arena);
+    buf_reset(&l->list);
+    for (size_t i = 0; i < n->listed_count; i++)
+        history_list_add(&l->list, n->listed[i].fp, n->listed[i].resolved);
     struct history_event e = {
         .kind = sent ? HISTORY_SENT : HISTORY_REFUSED, .at = now, .group = n->group_key, .text = n->err,
         .receiver = arena_printf(&l->arena, "%.*s/%.*s", STR_ARG(n->receiver), STR_ARG(n->integration)),
-        .count = n->alerts, .seconds = n->seconds,
+        .count = n->alerts, .seconds = n->seconds, .resolved = n->resolved, .cut = n->cut, .list = buf_view(&l->list),
     };
     add_own(l, &e);
 }
 
-void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires)
+void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires, wall_ms ended)
 {
     if (l->retention_ms == 0)
         return;
     arena_reset(&l->arena);
-    double age = fires ? (double)(now - wire_time_to_ms(a->starts_at)) / 1000 : 0;
+    double age = (double)(now - (fires ? wire_time_to_ms(a->starts_at) : ended)) / 1000;
     history_add_alert(l->history, a->fp, &(struct history_event){ .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED, .at = now,
                                                                   .labels = alert_labels(a, &l->arena), .seconds = age });
     added(l);
@@ -295,6 +299,7 @@ static void free_all(struct history_log *l)
     mem_free((void *)(uintptr_t)l->members.v);
     buf_deinit(&l->names);
     buf_deinit(&l->shared);
+    buf_deinit(&l->list);
     buf_deinit(&l->path);
     buf_deinit(&l->old_path);
     mem_free(l);

@@ -29,7 +29,7 @@ void history_log_hear(struct history_log *l, wall_ms now, struct str key, struct
 void history_log_stop(struct history_log *l); /* writes what is left; NULL is fine */
 
 void history_log_notice(struct history_log *l, wall_ms now, const struct notify_notice *n);
-void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires);
+void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires, wall_ms ended);
 void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c);
 void history_log_members(struct history_log *l, wall_ms now, const struct claim_members *members);
 struct history_view *history_log_view(struct history_log *l, wall_ms now);

@@ -64,4 +64,9 @@ MUST_CHECK bool listing_param_id(struct api_call *c, struct str name, uint64_t *
 /* The labels that the matchers with `=` of the filter spell. */
 struct labels listing_filter_labels(struct listing *l);
 
+/* Of an alert's event its labels; of a notification those of its group. */
+struct labels listing_event_labels(struct arena *a, const struct history_event *e);
+/* " of 3 alerts (1 resolved)" */
+void listing_event_counts(struct buf *out, const struct history_event *e);
+
 #endif

@@ -1,4 +1,4 @@
-/* GET /api/v2/tocsin/events: what happened, newest first. `filter` matches the labels of an alert, or of the group that was told;
+/* GET /api/v2/tocsin/events: what happened, newest first. `filter` matches the labels of an alert, and the notifications that had it;
  * `fingerprint` names one alert, `kind` is alert, notification, silence or cluster; `from` and `to` are times, `limit` says how many.
  * `receiver` is a name, `group` the id of one.
  * latest=true: of what a group's integration was told, only the last; failed=true: only what did not reach it.
@@ -40,8 +40,7 @@ static struct str labels_of_key(struct str key)
     return str_from(key, last);
 }
 
-/* Of an alert its own; of a notification those of its group. */
-static struct labels event_labels(struct arena *a, const struct history_event *e)
+struct labels listing_event_labels(struct arena *a, const struct history_event *e)
 {
     struct matchers ms;
     struct err err = { 0 };
@@ -55,13 +54,23 @@ static struct labels event_labels(struct arena *a, const struct history_event *e
     return ls;
 }
 
+void listing_event_counts(struct buf *out, const struct history_event *e)
+{
+    unsigned long long sent = e->count - e->cut;
+    buf_printf(out, " of %llu alert%s", sent, sent == 1 ? "" : "s");
+    if (e->resolved)
+        buf_printf(out, " (%llu resolved)", (unsigned long long)e->resolved);
+    if (e->cut)
+        buf_printf(out, " (%llu more cut by max_alerts)", (unsigned long long)e->cut);
+}
+
 static void event_text(struct buf *out, const struct history_event *e, struct labels ls)
 {
     buf_str(out, str_c(names[e->kind].text));
     if (e->receiver.n)
         buf_printf(out, " %.*s", STR_ARG(e->receiver));
     if (e->count)
-        buf_printf(out, " of %llu alert%s", (unsigned long long)e->count, e->count == 1 ? "" : "s");
+        listing_event_counts(out, e);
     if (ls.n) {
         buf_byte(out, ' ');
         labels_write(out, ls);
@@ -79,6 +88,7 @@ struct events {
     int64_t from, to, limit;
     bool latest, failed;
     struct map64 told; /* with `latest`: groups and integrations that had their turn */
+    struct map64 wanted, unwanted; /* by the filter: the alerts whose labels the history has */
 };
 
 /* An event names the integration: "<receiver>/webhook[0]". */
@@ -107,7 +117,7 @@ static bool passes(struct events *ev, const struct history_event *e)
 }
 
 /* A group has only some of its alerts' labels: it is judged by the matchers that name one of them. */
-static bool matches(const struct matchers *ms, const struct history_event *e, struct labels ls)
+static bool labels_pass(const struct matchers *ms, const struct history_event *e, struct labels ls)
 {
     size_t judged = 0;
     for (size_t i = 0; ls.n && i < ms->n; i++) {
@@ -118,6 +128,20 @@ static bool matches(const struct matchers *ms, const struct history_event *e, st
         judged++;
     }
     return ms->n == 0 || judged > 0;
+}
+
+/* A notification is judged by its alerts, and by its group only if some of them are not known. */
+static bool matches(const struct events *ev, const struct history_event *e, struct labels ls)
+{
+    bool all_known = ev->filters.n && e->receiver.n && history_list_is_complete(e);
+    for (size_t i = 0; ev->filters.n && i < history_list_count(e) && i < e->count - e->cut; i++) {
+        fingerprint fp;
+        history_list_at(e, i, &fp);
+        if (map64_get(&ev->wanted, fp))
+            return true;
+        all_known = all_known && map64_get(&ev->unwanted, fp);
+    }
+    return !all_known && labels_pass(&ev->filters, e, ls);
 }
 
 static void write_event(struct json_writer *w, const struct history_event *e, struct labels ls)
@@ -150,6 +174,24 @@ static void write_event(struct json_writer *w, const struct history_event *e, st
     buf_deinit(&text);
 }
 
+static void events_end(struct events *ev)
+{
+    map64_deinit(&ev->told);
+    map64_deinit(&ev->wanted);
+    map64_deinit(&ev->unwanted);
+    matchers_deinit(&ev->filters);
+}
+
+/* False: answered. */
+static bool answered_ok(struct api_ask *q)
+{
+    if (q->ok)
+        return true;
+    events_end(q->state);
+    api_answer_string(q->user, 503, err_text(&q->err));
+    return false;
+}
+
 static void history_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
@@ -158,11 +200,8 @@ static void history_done(struct api_ask *q)
     struct json_writer w;
     struct arena a;
     struct history_event e;
-    if (!q->ok) {
-        matchers_deinit(&ev->filters);
-        api_answer_string(c, 503, err_text(&q->err));
+    if (!answered_ok(q))
         return;
-    }
     arena_init(&a, ARENA_NO_LIMIT);
     json_writer_init(&w, &body);
     jw_object(&w);
@@ -171,8 +210,8 @@ static void history_done(struct api_ask *q)
     for (int64_t n = 0; n < ev->limit && history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS; arena_reset(&a)) {
         if (!passes(ev, &e))
             continue;
-        struct labels ls = event_labels(&a, &e);
-        if (!matches(&ev->filters, &e, ls))
+        struct labels ls = listing_event_labels(&a, &e);
+        if (!matches(ev, &e, ls))
             continue;
         write_event(&w, &e, ls);
         n++;
@@ -181,11 +220,26 @@ static void history_done(struct api_ask *q)
     jw_object_end(&w);
     buf_byte(&body, '\n');
     history_view_free(q->history);
-    map64_deinit(&ev->told);
-    matchers_deinit(&ev->filters);
+    events_end(ev);
     arena_deinit(&a);
     api_answer_json(c, 200, buf_view(&body));
     buf_deinit(&body);
+}
+
+/* A walk of its own, since an alert's labels are older than its notifications. */
+static void sort_alerts(struct api_ask *q)
+{
+    struct events *ev = q->state;
+    struct arena a;
+    struct history_event e;
+    if (!answered_ok(q))
+        return;
+    for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a))
+        if (e.labels.n)
+            map64_put(matchers_match(&ev->filters, e.labels) ? &ev->wanted : &ev->unwanted, labels_fingerprint(e.labels), ev);
+    arena_deinit(&a);
+    history_view_free(q->history);
+    api_ask(q->user, API_HISTORY, history_done);
 }
 
 static bool read_time(struct api_call *c, struct str name, int64_t fallback, int64_t *ms)
@@ -227,5 +281,5 @@ void api_get_events(struct api_call *c)
     }
     c->ask.state = ev;
     c->ask.takes_long = true;
-    api_ask(c, API_HISTORY, history_done);
+    api_ask(c, API_HISTORY, ev->filters.n ? sort_alerts : history_done);
 }

@@ -128,14 +128,18 @@ static struct sum_group *new_group(struct summary *s, size_t *capacity)
     return &s->groups[s->groups_count++];
 }
 
-/* Counts each alert once, in whatever groups it is. */
-static void count_total(struct summary *s, bool *seen, uint32_t row, enum state state)
+/* Counts each alert once, in whatever groups it is: as muted only if all of them are. seen[]: its state + 1. */
+static void count_total(struct summary *s, uint8_t *seen, uint32_t row, enum state state)
 {
-    s->totals[state] += !seen[row];
-    seen[row] = true;
+    if (seen[row] == MUTED + 1)
+        s->totals[MUTED]--;
+    else if (seen[row])
+        return;
+    s->totals[state]++;
+    seen[row] = (uint8_t)(state + 1);
 }
 
-static void groups_of_routes(struct summary *s, bool *seen)
+static void groups_of_routes(struct summary *s, uint8_t *seen)
 {
     const struct dispatch_view *v = s->l.view;
     size_t capacity = 0;
@@ -170,7 +174,7 @@ static struct labels labels_by(struct summary *s, const struct alert *a)
     return labels_normalize(v, s->by_count);
 }
 
-static void groups_by_labels(struct summary *s, bool *seen)
+static void groups_by_labels(struct summary *s, uint8_t *seen)
 {
     const struct dispatch_view *v = s->l.view;
     struct map64 known = { 0 }; /* id -> index + 1 */
@@ -204,7 +208,7 @@ static void groups_by_labels(struct summary *s, bool *seen)
 
 static void sum_up(struct summary *s)
 {
-    bool *seen = arena_alloc_array(s->l.arena, s->l.view->alerts_count, sizeof *seen);
+    uint8_t *seen = arena_alloc_array(s->l.arena, s->l.view->alerts_count, sizeof *seen);
     listing_prepare(&s->l);
     if (s->custom)
         groups_by_labels(s, seen);

@@ -3,24 +3,36 @@
  *
  *     route -> group -> muting -> for each integration what was said, and by which replica
  *
- * That an alert's group was notified does not mean that the alert was: it may have come later, or been muted. So the notification log,
- * which lists the alerts, decides who was told; the history adds the replica and the errors. Of an alert that is over only the history
- * knows: what its groups were sent while it fired, and whether it was muted.
+ * That an alert's group was notified does not mean that the alert was: it may have come later, or been muted. So the lists of the
+ * history's notifications decide who was told, whatever the routes are now. Where a list is incomplete the notification log knows of the
+ * last one; beyond that the answer is that it is not known.
  *
- * The groups are asked for first, then the silences, then, with the ways of the alerts, the history. */
+ * The groups are asked for first, then the silences, then the history twice: for when the alerts fired, and, with their ways, for what
+ * was said. */
 #include "api/listing_int.h"
 #include "api/time_param.h"
 #include "model/duration.h"
 
-#define ALERTS_MAX   3
-#define WAYS_MAX     32   /* of one alert */
-#define SAME_SEND_MS 2000 /* an event and an entry of the notification log that are this close are of one notification */
+#define ALERTS_MAX 3
+#define WAYS_MAX   32 /* of one alert */
+#define FORMER_MAX 32 /* integrations that were told of one alert, and that it does not go to any more */
 
-struct said { /* to one integration, by the history; at == 0: no such event */
-    struct str name; /* "pager/webhook[0]" */
-    struct history_event sent, refused;
-    wall_ms first_sent;        /* since the alert came */
-    struct history_event twin; /* just before `sent`, by another replica */
+struct attempt { /* at == 0: there was none */
+    wall_ms at;
+    struct history_event event;
+    enum history_part part;
+};
+struct said { /* to one integration of one group: the newest of each sort */
+    struct said *next;
+    struct str group, name; /* its key; "pager/webhook[0]" */
+    const struct route *route; /* NULL: the alert does not go there any more */
+    const struct api_logged *logged;
+    bool no_resolved;
+    struct attempt last;                               /* delivered, with the alert or without */
+    struct attempt earlier;                            /* delivered before it began to fire, and not without it */
+    struct attempt told, cut, unknown, refused;        /* that it fires */
+    struct attempt twin;                               /* the one before `told` */
+    struct attempt end_told, end_unknown, end_refused; /* that it is over */
 };
 struct way {
     struct api_way ask;
@@ -32,7 +44,12 @@ struct subject {
     const struct dispatch_alert_row *row; /* NULL: no alert has the labels */
     wall_ms starts, began;                /* as its sender says; when it came here, which may be after it came to other replicas */
     wall_ms over;                         /* of the last one that had them; 0: it fires, or none is known */
+    wall_ms since;                        /* notifications before this are of an earlier time that it fired */
     bool ran_out;
+    bool unlisted; /* it may have been in a notification of a group that it does not go to now */
+    fingerprint fp;
+    struct said *said, **said_end; /* those of the ways, then the former */
+    size_t former_count;
     struct history_event was_muted;
     struct labels labels;
     struct str muted; /* by silences and inhibitions now, in words */
@@ -43,6 +60,7 @@ struct why {
     struct listing l;
     struct subject subjects[ALERTS_MAX];
     size_t subjects_count, matching;
+    fingerprint wanted; /* 0: any that matches */
     struct silence_view *silences;
 };
 
@@ -153,11 +171,17 @@ static void find_subjects(struct why *w)
     const struct dispatch_view *v = w->l.view;
     for (size_t i = 0; i < v->alerts_count; i++) {
         const struct dispatch_alert_row *row = &v->alerts[i];
-        if (listing_concerns(&w->l, row) && w->matching++ < ALERTS_MAX)
+        if ((!w->wanted || w->wanted == row->alert->fp) && listing_concerns(&w->l, row) && w->matching++ < ALERTS_MAX)
             w->subjects[w->subjects_count++] = (struct subject){ .row = row, .labels = alert_labels(row->alert, w->l.arena) };
     }
     if (w->subjects_count == 0)
         w->subjects[w->subjects_count++] = (struct subject){ .labels = listing_filter_labels(&w->l) };
+}
+
+static void add_said(struct subject *s, struct said *t)
+{
+    *s->said_end = t;
+    s->said_end = &t->next;
 }
 
 static void way_init(struct why *w, struct way *way, const struct route *route, struct labels ls)
@@ -174,7 +198,8 @@ static void way_init(struct why *w, struct way *way, const struct route *route, 
     for (size_t i = 0; i < r->n; i++) {
         nflog_key_write(&key, way->key, &(struct nflog_receiver){ r->name, str_c(r->v[i].name), r->v[i].idx });
         way->ask.logged[i].key = keep(w, &key);
-        way->said[i].name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name), r->v[i].name, r->v[i].idx);
+        way->said[i] = (struct said){ .group = way->key, .name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name), r->v[i].name, r->v[i].idx),
+                                      .route = route, .logged = &way->ask.logged[i], .no_resolved = !r->v[i].send_resolved };
     }
 }
 
@@ -185,112 +210,251 @@ static void find_ways(struct why *w, struct subject *s)
     size_t n = route_tree_match(tree, s->labels, routes, route_tree_count(tree));
     s->ways_count = n < WAYS_MAX ? n : WAYS_MAX;
     s->ways = arena_alloc_array(w->l.arena, s->ways_count, sizeof *s->ways);
-    for (size_t i = 0; i < s->ways_count; i++)
+    s->fp = labels_fingerprint(s->labels);
+    s->said_end = &s->said;
+    for (size_t i = 0; i < s->ways_count; i++) {
         way_init(w, &s->ways[i], route_tree_at(tree, routes[i]), s->labels);
+        for (size_t k = 0; k < s->ways[i].ask.logged_count; k++)
+            add_said(s, &s->ways[i].said[k]);
+    }
 }
 
-/* ---- the history ---- */
+/* ---- the history: when it fired ---- */
 
 static struct history_event kept_event(struct why *w, const struct history_event *e)
 {
-    return (struct history_event){ .at = e->at, .count = e->count, .seconds = e->seconds,
+    return (struct history_event){ .at = e->at, .count = e->count, .resolved = e->resolved, .cut = e->cut,
                                    .text = arena_str(w->l.arena, e->text), .node = arena_str(w->l.arena, e->node) };
 }
 
-/* Events come newest first. */
-static void hear(struct why *w, const struct subject *s, struct way *way, const struct history_event *e)
+/* The last alert that had the labels and is over. That one ran out is in the history only after the next flush of its group. */
+static void take_if_meant(struct why *w, struct subject *s, const struct history_event *e)
 {
-    for (size_t i = 0; i < way->ask.logged_count; i++) {
-        struct said *t = &way->said[i];
-        if (!str_eq(t->name, e->receiver))
-            continue;
-        if (e->kind == HISTORY_SENT && !s->began)
-            t->first_sent = e->at;
-        struct history_event *last = e->kind == HISTORY_SENT ? &t->sent : &t->refused;
-        if (!last->at)
-            *last = kept_event(w, e);
-        else if (e->kind == HISTORY_SENT && !t->twin.at && !str_eq(e->node, last->node) && e->count == last->count &&
-                 last->at - e->at < way->ask.route->group_interval_ms)
-            t->twin = kept_event(w, e);
-    }
+    if (!matchers_match(&w->l.filters, e->labels) || (w->wanted && w->wanted != labels_fingerprint(e->labels)))
+        return;
+    const struct dispatch_alert_row *row = row_of(w->l.view, labels_fingerprint(e->labels));
+    s->ran_out = e->kind != HISTORY_RESOLVED || e->text.n;
+    s->over = e->kind == HISTORY_RESOLVED ? history_happened_at(e) : wire_time_to_ms(row ? row->ends_at : w->l.now);
+    s->labels = labels_copy(w->l.arena, e->labels);
 }
 
-static void read_history(struct why *w, struct history_view *history)
+/* Events come newest first. */
+static void read_lives(struct why *w, struct history_view *history)
 {
     struct history_event e;
     for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
-        for (struct subject *s = w->subjects; s < w->subjects + w->subjects_count; s++) {
-            if (e.kind == HISTORY_FIRING && !s->began && labels_eq(e.labels, s->labels)) {
+        for (struct subject *s = w->subjects; e.labels.n && s < w->subjects + w->subjects_count; s++) {
+            if (!s->row && !s->over)
+                take_if_meant(w, s, &e);
+            if (!labels_eq(e.labels, s->labels))
+                continue;
+            if (e.kind == HISTORY_FIRING && !s->began) {
                 s->began = e.at;
-                s->starts = history_happened_at(&e);
-            }
-            if (e.kind == HISTORY_MUTED && !s->began && labels_eq(e.labels, s->labels))
+                s->since = s->starts = history_happened_at(&e);
+            } else if (e.kind == HISTORY_MUTED && !s->began) {
                 s->was_muted = kept_event(w, &e);
-            for (size_t i = 0; (s->row || e.at <= s->over) && i < s->ways_count; i++)
-                if (str_eq(s->ways[i].key, e.group))
-                    hear(w, s, &s->ways[i], &e);
+            } else if (e.kind == HISTORY_RESOLVED && s->began && history_happened_at(&e) > s->since) {
+                s->since = history_happened_at(&e);
+            }
         }
 }
 
-/* The last alert that had the labels and is over. That one ran out is in the history only after the next flush of its group. */
-static void find_in_history(struct why *w, struct history_view *history)
+/* ---- the history: what was said ---- */
+
+/* What other replicas did is not quite in the order of time. */
+static void keep_newest(struct why *w, struct attempt *a, const struct history_event *e, enum history_part part)
+{
+    if (e->at > a->at)
+        *a = (struct attempt){ e->at, kept_event(w, e), part };
+}
+
+static bool begun_after_end(const struct subject *s, const struct history_event *e)
+{
+    return s->over && history_happened_at(e) > s->over;
+}
+
+/* Of a notification from before the alert began here: it came to other replicas first, or was over only between two flushes. */
+static bool still_stands(const struct subject *s, const struct said *t, const struct history_event *e)
+{
+    return s->row && t->route && t->logged->has_alert && e->at > t->logged->at - t->route->group_interval_ms;
+}
+
+/* Where an attempt belongs; NULL: it says nothing of the alert. */
+static struct attempt *sort_of(const struct subject *s, struct said *t, const struct history_event *e, enum history_part part)
+{
+    bool sent = e->kind == HISTORY_SENT;
+    if (e->at < s->since && !(sent && still_stands(s, t, e)))
+        return sent && part != HISTORY_PART_NONE ? &t->earlier : NULL;
+    if (!sent && s->row) /* it waits behind that one, if it was not in it */
+        return &t->refused;
+    switch (part) {
+    case HISTORY_PART_FIRING:
+        return !sent ? &t->refused : e->at > t->told.at ? &t->told : &t->twin;
+    case HISTORY_PART_RESOLVED:
+        return sent ? &t->end_told : &t->end_refused;
+    case HISTORY_PART_CUT:
+        return &t->cut;
+    case HISTORY_PART_UNKNOWN:
+        if (begun_after_end(s, e))
+            return sent ? &t->end_unknown : NULL;
+        return sent ? &t->unknown : &t->refused;
+    case HISTORY_PART_NONE:
+        break;
+    }
+    return NULL;
+}
+
+static void hear(struct why *w, const struct subject *s, struct said *t, const struct history_event *e, enum history_part part)
+{
+    struct attempt *a = sort_of(s, t, e, part);
+    if (a == &t->told)
+        t->twin = t->told;
+    if (a)
+        keep_newest(w, a, e, part);
+    if (e->kind == HISTORY_SENT)
+        keep_newest(w, &t->last, e, part);
+}
+
+static bool fits_group(struct why *w, const struct subject *s, const struct history_event *e)
+{
+    struct labels group = listing_event_labels(&w->l.labels, e);
+    for (size_t i = 0; i < group.n; i++)
+        if (!str_eq(group.v[i].value, labels_get(s->labels, group.v[i].name)))
+            return false;
+    return true;
+}
+
+static void hear_notification(struct why *w, struct subject *s, const struct history_event *e)
+{
+    static const struct api_logged not_logged;
+    enum history_part part = history_part_of(e, s->fp);
+    bool placed = false;
+    for (struct said *t = s->said; t; t = t->next)
+        if (str_eq(t->group, e->group) && str_eq(t->name, e->receiver)) {
+            hear(w, s, t, e, part);
+            placed = true;
+        }
+    if (placed || part == HISTORY_PART_NONE || e->at < s->since)
+        return;
+    if (part == HISTORY_PART_UNKNOWN || s->former_count == FORMER_MAX) {
+        s->unlisted = s->unlisted || (e->kind == HISTORY_SENT && !begun_after_end(s, e) && fits_group(w, s, e));
+        return;
+    }
+    struct said *t = ARENA_NEW(w->l.arena, struct said);
+    *t = (struct said){ .group = arena_str(w->l.arena, e->group), .name = arena_str(w->l.arena, e->receiver), .logged = &not_logged };
+    add_said(s, t);
+    s->former_count++;
+    hear(w, s, t, e, part);
+}
+
+static void read_notifications(struct why *w, struct history_view *history)
 {
     struct history_event e;
-    struct subject *s = &w->subjects[0];
-    for (; !s->over && history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels)) {
-        if (!e.labels.n || !matchers_match(&w->l.filters, e.labels))
-            continue;
-        const struct dispatch_alert_row *row = row_of(w->l.view, labels_fingerprint(e.labels));
-        s->ran_out = e.kind != HISTORY_RESOLVED || e.text.n;
-        s->over = e.kind == HISTORY_RESOLVED ? history_happened_at(&e) : wire_time_to_ms(row ? row->ends_at : w->l.now);
-        s->labels = labels_copy(w->l.arena, e.labels);
-    }
+    for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
+        for (size_t i = 0; (e.kind == HISTORY_SENT || e.kind == HISTORY_REFUSED) && i < w->subjects_count; i++)
+            hear_notification(w, &w->subjects[i], &e);
 }
 
 /* ---- the verdict ---- */
 
-enum fate {
-    NOT_TOLD,
-    TOLD,
-    GROUP_TOLD, /* of an alert that is over, and was muted for a time or came late: whether it was part of that is not known */
-    NOT_REACHED,
+enum outcome { STOPS, PASSES, OPEN };
+enum fate { NOT_REACHED, TOLD, UNKNOWN, CUT, TOLD_EARLIER, NOT_TOLD }; /* in the order in which they are said */
+
+static const struct {
+    const char *words;
+    enum outcome outcome;
+} fates[] = {
+    [NOT_REACHED] = { "was not reached", STOPS },
+    [TOLD] = { "was told", PASSES },
+    [UNKNOWN] = { "heard of its group, but whether of this alert is not known: the history does not list them all", OPEN },
+    [CUT] = { "was not told: max_alerts cut it from the notification", STOPS },
+    [TOLD_EARLIER] = { "was not told anew: the last that it had heard was that it fires", OPEN },
+    [NOT_TOLD] = { "was not told", OPEN },
 };
 
-static enum fate fate_of(const struct subject *s, const struct way *way, size_t i)
+static bool is_logged(const struct subject *s, const struct said *t)
 {
-    const struct said *t = &way->said[i];
-    const struct api_logged *logged = &way->ask.logged[i];
-    bool refused = t->refused.at && t->refused.at >= s->starts;
-    if (s->row)
-        return refused && t->refused.at > logged->at ? NOT_REACHED : logged->has_alert ? TOLD : NOT_TOLD;
-    if (logged->has_alert && logged->at >= s->starts)
-        return TOLD;
-    if (t->first_sent && (!s->was_muted.at || t->first_sent <= history_happened_at(&s->was_muted)))
-        return TOLD;
-    if (t->sent.at && t->sent.at >= s->starts)
-        return GROUP_TOLD;
-    return refused ? NOT_REACHED : NOT_TOLD;
+    return t->logged->has_alert && (s->row || t->logged->at >= s->since);
 }
 
-/* A sentence for each integration that has this fate; returns how many. */
-static size_t say_fates(const struct subject *s, enum fate fate, const char *words, struct buf *text)
+/* The notification log also has the alerts that were cut. */
+static bool was_told(const struct subject *s, const struct said *t)
 {
-    size_t n = 0;
-    for (const struct way *way = s->ways; way < s->ways + s->ways_count; way++)
-        for (size_t i = 0; i < way->ask.logged_count; i++) {
-            if (fate_of(s, way, i) != fate)
-                continue;
-            struct str error = fate == NOT_REACHED ? way->said[i].refused.text : STR("");
-            buf_printf(text, "%.*s %s%.*s. ", STR_ARG(way->said[i].name), words, STR_ARG(error));
-            n++;
-        }
-    return n;
+    return t->told.at || (is_logged(s, t) && (!t->last.event.cut || t->last.part == HISTORY_PART_FIRING));
 }
 
-static size_t say_attempts(const struct subject *s, struct buf *text)
+static enum fate fate_of(const struct subject *s, const struct said *t)
 {
-    size_t failed = say_fates(s, NOT_REACHED, "was not reached: ", text);
-    return failed + say_fates(s, TOLD, "was told", text);
+    if (s->row && t->route && t->refused.at > t->logged->at && t->refused.at > t->last.at)
+        return NOT_REACHED;
+    if (was_told(s, t))
+        return TOLD;
+    if (t->unknown.at || (is_logged(s, t) && t->last.part == HISTORY_PART_UNKNOWN))
+        return UNKNOWN;
+    if (t->cut.at || is_logged(s, t))
+        return CUT;
+    if (s->row && t->route)
+        return NOT_TOLD;
+    return t->refused.at ? NOT_REACHED : t->earlier.part == HISTORY_PART_FIRING ? TOLD_EARLIER : NOT_TOLD;
+}
+
+static enum outcome say_end(const struct said *t, struct buf *text)
+{
+    if (t->end_told.at && t->end_told.at >= t->told.at) {
+        say_time(text, "its end was told ", t->end_told.at);
+        return PASSES;
+    }
+    if (t->end_unknown.at) {
+        buf_c(text, "whether its end was told is not known");
+    } else if (t->end_refused.at) {
+        buf_printf(text, "its end was not delivered: %.*s", STR_ARG(t->end_refused.event.text));
+        return STOPS;
+    } else {
+        buf_c(text, t->no_resolved ? "its end is not sent (send_resolved: false)" : "no notification of its end is known");
+    }
+    return OPEN;
+}
+
+static bool end_matters(const struct subject *s, const struct said *t)
+{
+    return !s->row && (was_told(s, t) || t->end_told.at || t->end_refused.at);
+}
+
+static void say_fate(const struct subject *s, const struct said *t, enum fate fate, struct buf *text)
+{
+    buf_printf(text, "%.*s %s", STR_ARG(t->name), fates[fate].words);
+    if (!s->row && (fate == TOLD || fate == NOT_TOLD))
+        buf_c(text, " that it fired");
+    if (!t->route)
+        buf_c(text, " (by a route that it does not take now)");
+    if (fate == NOT_REACHED)
+        buf_printf(text, ": %.*s%s", STR_ARG(t->refused.event.text), was_told(s, t) ? "; it was told of this alert before" : "");
+    if (end_matters(s, t)) {
+        buf_c(text, "; ");
+        say_end(t, text);
+    }
+    buf_c(text, ". ");
+}
+
+/* A sentence for each integration of which there is something to say, or one for all. */
+static void say_attempts(const struct subject *s, struct buf *text)
+{
+    size_t before = text->n;
+    for (enum fate fate = NOT_REACHED; fate <= NOT_TOLD; fate++)
+        for (const struct said *t = s->said; t; t = t->next)
+            if (fate_of(s, t) == fate && (fate != NOT_TOLD || end_matters(s, t)))
+                say_fate(s, t, fate, text);
+    if (text->n == before)
+        buf_printf(text, "Nobody %s told%s. ", s->unlisted ? "is known to have been" : "was", s->row ? "" : " while it fired");
+}
+
+/* Of an alert that this replica has no record of, a notification may still tell. */
+static bool is_known(const struct subject *s)
+{
+    for (const struct said *t = s->said; t; t = t->next)
+        if (t->told.at || t->end_told.at)
+            return true;
+    return s->row || s->over;
 }
 
 static void say_what_holds_back(struct why *w, const struct subject *s, const struct way *way, struct buf *text)
@@ -298,7 +462,7 @@ static void say_what_holds_back(struct why *w, const struct subject *s, const st
     struct str receiver = way->ask.route->receiver;
     bool waits = false;
     for (size_t i = 0; i < way->ask.logged_count; i++)
-        waits |= s->row && fate_of(s, way, i) == NOT_TOLD;
+        waits |= s->row && !way->ask.logged[i].has_alert && fate_of(s, &way->said[i]) != NOT_REACHED;
     if (way->ask.logged_count == 0) {
         buf_printf(text, "The receiver %.*s has no integration. ", STR_ARG(receiver));
     } else if (way->closed.n) {
@@ -318,9 +482,6 @@ static void say_the_past(const struct subject *s, struct buf *text)
     buf_c(text, s->ran_out ? ", because no sender repeated it. " : ". ");
     if (s->was_muted.at)
         buf_printf(text, "It was muted %.*s. ", STR_ARG(s->was_muted.text));
-    size_t said = say_attempts(s, text);
-    if (said + say_fates(s, GROUP_TOLD, "heard of its group, perhaps without it", text) == 0)
-        buf_c(text, "Nobody was told while it fired. ");
 }
 
 /* What a person who was woken, or was not, wants to know first. Every sentence ends with a blank. */
@@ -328,15 +489,19 @@ static void say_answer(struct why *w, const struct subject *s, struct buf *text)
 {
     if (s->row && s->muted.n) {
         buf_printf(text, "Nobody is told: it is muted by %.*s. ", STR_ARG(s->muted));
-        say_fates(s, TOLD, "was told before", text);
+        for (const struct said *t = s->said; t; t = t->next)
+            if (was_told(s, t))
+                buf_printf(text, "%.*s was told before. ", STR_ARG(t->name));
         return;
     }
     if (s->over)
         say_the_past(s, text);
-    else if (!s->row)
+    else if (!is_known(s))
         buf_c(text, "No such alert fires; this is the way that one would take. ");
-    else if (say_attempts(s, text) == 0)
-        buf_c(text, "Nobody was told. ");
+    else if (!s->row)
+        buf_c(text, "It does not fire, and this replica has no record of when it did; another may have. ");
+    if (is_known(s))
+        say_attempts(s, text);
     if (s->muted.n)
         buf_printf(text, "One that came now would be muted by %.*s. ", STR_ARG(s->muted));
     for (size_t i = 0; i < s->ways_count; i++)
@@ -344,8 +509,6 @@ static void say_answer(struct why *w, const struct subject *s, struct buf *text)
 }
 
 /* ---- the steps in words ---- */
-
-enum outcome { STOPS, PASSES, OPEN };
 
 static void step(struct json_writer *w, const char *name, enum outcome outcome, struct buf *text)
 {
@@ -368,33 +531,46 @@ static void say_event(struct buf *text, const char *before, const struct history
         buf_printf(text, " by %.*s", STR_ARG(e->node));
 }
 
-static void write_told(const struct subject *s, const struct way *way, size_t i, struct json_writer *out, struct buf *text)
+static bool was_told_twice(const struct said *t)
 {
-    const struct said *t = &way->said[i];
-    const struct api_logged *logged = &way->ask.logged[i];
-    enum fate fate = fate_of(s, way, i);
+    return t->route && t->twin.at && !str_eq(t->twin.event.node, t->told.event.node) && t->twin.event.count == t->told.event.count &&
+           t->told.at - t->twin.at < t->route->group_interval_ms;
+}
+
+static void write_told(const struct subject *s, const struct said *t, struct json_writer *out, struct buf *text)
+{
+    enum fate fate = fate_of(s, t);
     buf_printf(text, "%.*s: ", STR_ARG(t->name));
     if (fate == NOT_REACHED) {
-        buf_str(text, t->refused.text);
-        say_event(text, ", last tried ", &t->refused);
-        if (logged->has_alert)
-            say_time(text, "; told before, ", logged->at);
-    } else if (fate == NOT_TOLD && s->row && t->sent.at) {
-        say_event(text, "it was not in the last notification of its group, ", &t->sent);
-    } else if (fate == NOT_TOLD) {
-        buf_c(text, s->row ? "not told yet" : "not told");
-    } else if (t->sent.at && t->sent.at >= (s->row ? logged->at - SAME_SEND_MS : s->starts)) {
-        buf_printf(text, "told of %llu alert%s", (unsigned long long)t->sent.count, t->sent.count == 1 ? "" : "s");
-        say_event(text, " ", &t->sent);
+        buf_str(text, t->refused.event.text);
+        say_event(text, ", last tried ", &t->refused.event);
+        if (was_told(s, t))
+            say_time(text, "; told before, ", t->told.at ? t->told.at : t->logged->at);
+    } else if (fate == TOLD && t->told.at) {
+        buf_c(text, "told");
+        listing_event_counts(text, &t->told.event);
+        say_event(text, " ", &t->told.event);
+    } else if (fate == TOLD) {
+        say_time(text, "told, as the notification log says, ", t->logged->at);
+    } else if (fate == TOLD_EARLIER) {
+        say_event(text, "told when it fired before, ", &t->earlier.event);
+    } else if (fate != NOT_TOLD) {
+        buf_c(text, fates[fate].words);
+    } else if (s->row && t->last.at) {
+        say_event(text, "it was not in the last notification of its group, ", &t->last.event);
     } else {
-        say_time(text, "told, as the notification log says, ", logged->at);
+        buf_c(text, s->row ? "not told yet" : "not told");
     }
-    step(out, "sent", fate == TOLD ? PASSES : fate == NOT_REACHED ? STOPS : OPEN, text);
-    if (fate == TOLD && t->twin.at) {
+    step(out, "sent", fates[fate].outcome, text);
+    if (fate == TOLD && was_told_twice(t)) {
         buf_str(text, t->name);
-        say_event(text, ": also told ", &t->twin);
+        say_event(text, ": also told ", &t->twin.event);
         buf_c(text, "; replicas that do not hear each other in time both send");
         step(out, "twice", OPEN, text);
+    }
+    if (end_matters(s, t)) {
+        buf_printf(text, "%.*s: ", STR_ARG(t->name));
+        step(out, "end", say_end(t, text), text);
     }
 }
 
@@ -419,8 +595,8 @@ static void write_way(struct why *w, const struct subject *s, const struct way *
     if (s->row && way->ask.next_flush)
         say_time(text, way->ask.next_flush > wire_time_to_ms(w->l.now) ? "; next look " : "; due since ", way->ask.next_flush);
     step(out, "group", PASSES, text);
-    for (size_t i = 0; (s->row || s->over) && i < way->ask.logged_count; i++)
-        write_told(s, way, i, out, text);
+    for (size_t i = 0; is_known(s) && i < way->ask.logged_count; i++)
+        write_told(s, &way->said[i], out, text);
 }
 
 static void write_subject(struct why *w, const struct subject *s, struct json_writer *out)
@@ -435,8 +611,13 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
     jw_key(out, STR("steps"));
     jw_array(out);
     if (s->row) {
-        say_time(&text, "since ", wire_time_to_ms(s->row->alert->starts_at));
+        bool ahead = wire_time_cmp(s->row->alert->starts_at, w->l.now) > 0;
+        say_time(&text, ahead ? "though its sender says that it begins only " : "since ", wire_time_to_ms(s->row->alert->starts_at));
         say_time(&text, ", last heard of ", wire_time_to_ms(s->row->updated_at));
+        if (s->row->held && wire_time_cmp(s->row->ends_at, w->l.now) <= 0) {
+            say_time(&text, "; it ran out ", wire_time_to_ms(s->row->ends_at));
+            buf_c(&text, ", but this replica was away, so its sender has resolve_timeout to repeat it");
+        }
         step(out, "fires", PASSES, &text);
     } else if (s->over && s->began) {
         say_time(&text, "from ", s->starts);
@@ -451,6 +632,12 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
     step(out, "muted by", s->muted.n ? STOPS : PASSES, &text);
     for (size_t i = 0; i < s->ways_count; i++)
         write_way(w, s, &s->ways[i], out, &text);
+    for (const struct said *t = s->said; t; t = t->next)
+        if (!t->route) {
+            buf_printf(&text, "%.*s, of a route that it does not take now", STR_ARG(t->group));
+            step(out, "group", OPEN, &text);
+            write_told(s, t, out, &text);
+        }
     if (w->matching > ALERTS_MAX && s == &w->subjects[ALERTS_MAX - 1]) {
         buf_printf(&text, "%zu alerts match, and these are %d of them: name more labels", w->matching, ALERTS_MAX);
         step(out, "more", OPEN, &text);
@@ -486,7 +673,7 @@ static void history_done(struct api_ask *q)
     struct json_writer out;
     if (!answered_ok(q))
         return;
-    read_history(w, q->history);
+    read_notifications(w, q->history);
     history_view_free(q->history);
     json_writer_init(&out, &body);
     jw_array(&out);
@@ -516,7 +703,7 @@ static void past_done(struct api_ask *q)
 {
     if (!answered_ok(q))
         return;
-    find_in_history(q->state, q->history);
+    read_lives(q->state, q->history);
     history_view_free(q->history);
     ask_of_ways(q);
 }
@@ -527,10 +714,7 @@ static void silences_done(struct api_ask *q)
     if (!answered_ok(q))
         return;
     w->silences = q->silences;
-    if (w->subjects[0].row)
-        ask_of_ways(q);
-    else
-        api_ask(q->user, API_HISTORY, past_done);
+    api_ask(q->user, API_HISTORY, past_done);
 }
 
 static void groups_done(struct api_ask *q)
@@ -557,6 +741,8 @@ void api_get_why(struct api_call *c)
         api_answer_string(c, 400, STR("filter: the labels of an alert, as matchers"));
         return;
     }
+    if (!listing_param_id(c, STR("fingerprint"), &w->wanted))
+        return;
     c->ask.state = w;
     c->ask.takes_long = true;
     if (listing_begin(c, &w->l))

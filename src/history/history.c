@@ -21,6 +21,7 @@
 #define LOOKED_MAX  20000 /* events at once: some milliseconds */
 #define TOLD_MAX    ((size_t)256 << 10)
 #define HEARD_MAX   4096 /* as many as one answer has */
+#define ITEM_BYTES  9    /* of a list: a fingerprint, and whether it is resolved */
 
 struct block {
     atomic_uint refs;
@@ -70,6 +71,47 @@ void history_free(struct history *h)
     mem_free(h);
 }
 
+/* ---- the alerts of a notification ---- */
+
+void history_list_add(struct buf *list, fingerprint fp, bool resolved)
+{
+    char item[ITEM_BYTES] = { [ITEM_BYTES - 1] = (char)resolved };
+    put_be64(item, fp);
+    buf_str(list, str_of(item, sizeof item));
+}
+
+size_t history_list_count(const struct history_event *e)
+{
+    return e->list.n / ITEM_BYTES;
+}
+
+enum history_part history_list_at(const struct history_event *e, size_t i, fingerprint *fp)
+{
+    ASSERT(i < history_list_count(e));
+    const char *item = e->list.p + i * ITEM_BYTES;
+    bool resolved = item[ITEM_BYTES - 1] != 0;
+    *fp = get_be64(item);
+    if (i >= e->count - e->cut)
+        return resolved ? HISTORY_PART_NONE : HISTORY_PART_CUT;
+    return resolved ? HISTORY_PART_RESOLVED : HISTORY_PART_FIRING;
+}
+
+bool history_list_is_complete(const struct history_event *e)
+{
+    return history_list_count(e) >= e->count - e->cut;
+}
+
+enum history_part history_part_of(const struct history_event *e, fingerprint fp)
+{
+    for (size_t i = 0; i < history_list_count(e); i++) {
+        fingerprint listed;
+        enum history_part part = history_list_at(e, i, &listed);
+        if (listed == fp)
+            return part;
+    }
+    return history_list_is_complete(e) ? HISTORY_PART_NONE : HISTORY_PART_UNKNOWN;
+}
+
 /* ---- writing ---- */
 
 static void put_text(struct buf *b, struct str s)
@@ -94,8 +136,13 @@ static void encode(struct buf *b, const struct history_event *e)
         put_text(b, e->labels.v[i].name);
         put_text(b, e->labels.v[i].value);
     }
-    if (e->node.n)
+    if (e->node.n || e->list.n)
         put_text(b, e->node);
+    if (e->list.n) {
+        uvarint_write(b, e->resolved);
+        uvarint_write(b, e->cut);
+        put_text(b, e->list);
+    }
 }
 
 static void drop_oldest(struct history *h)
@@ -211,7 +258,11 @@ static bool decode(struct str s, struct arena *a, struct history_event *e)
     e->kind = (enum history_kind)kind;
     e->seconds = (double)ms / 1000;
     e->labels = (struct labels){ v, (size_t)labels };
-    return (s.n == 0 || take_text(&s, &e->node)) && s.n == 0;
+    if (s.n && !take_text(&s, &e->node))
+        return false;
+    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->cut) && take_text(&s, &e->list)))
+        return false;
+    return s.n == 0 && e->cut <= e->count;
 }
 
 struct entry {

@@ -22,8 +22,8 @@
 
 enum history_kind {
     HISTORY_FIRING,   /* labels; seconds: how long before this event it began, as its sender says */
-    HISTORY_RESOLVED, /* labels; seconds: how long before this event it ran out, if no sender resolved it */
-    HISTORY_SENT,     /* group (its key), receiver ("pager/webhook[0]"), count of alerts, seconds */
+    HISTORY_RESOLVED, /* labels; seconds: how long before this event it ran out, or was resolved at another replica */
+    HISTORY_SENT,     /* group (its key), receiver ("pager/webhook[0]"), count of alerts and their list, seconds */
     HISTORY_REFUSED,  /* the same; text: the error of an attempt that did not go well */
     HISTORY_SILENCED, /* group (the silence's id), text: "by ann: being replaced", labels empty */
     HISTORY_SILENCE_OVER,
@@ -40,7 +40,24 @@ struct history_event {
     struct str node; /* the replica whose doing it was; empty: this one */
     uint64_t count;
     double seconds;
+    uint64_t resolved, cut; /* of `count`: how many were sent as resolved; how many at the end max_alerts left out */
+    struct str list;        /* the first of them, by history_list_add() */
 };
+
+/* What a notification said of an alert. */
+enum history_part {
+    HISTORY_PART_NONE,
+    HISTORY_PART_FIRING,
+    HISTORY_PART_RESOLVED,
+    HISTORY_PART_CUT,     /* nothing, though it fired: max_alerts */
+    HISTORY_PART_UNKNOWN, /* it is not in a list that is incomplete */
+};
+void history_list_add(struct buf *list, fingerprint fp, bool resolved);
+size_t history_list_count(const struct history_event *e);
+enum history_part history_list_at(const struct history_event *e, size_t i, fingerprint *fp);
+bool history_list_is_complete(const struct history_event *e); /* it has all that were sent */
+enum history_part history_part_of(const struct history_event *e, fingerprint fp);
+
 /* Of an event about an alert: when it began, ended, or may first have been muted. */
 static inline wall_ms history_happened_at(const struct history_event *e)
 {

@@ -140,6 +140,7 @@ static void note_alerts(struct keeper *k, struct wire_time now, const struct dis
             struct keeper_effect *e = keeper_effect(k, KEEPER_ALERT);
             e->alert = alert_retain(s->value);
             e->fires = wire_time_cmp(s->ends_at, now) > 0;
+            e->ended = wire_time_to_ms(wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at : s->updated_at);
         }
         buf_reset(&k->scratch);
         alert_record_write(&k->scratch, s);

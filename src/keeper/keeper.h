@@ -114,6 +114,7 @@ struct keeper_effect {
     struct silence_change change; /* valid until the reset */
     const struct alert *alert;    /* the same */
     bool fires;
+    wall_ms ended; /* unless it fires: when it ran out, or the first replica heard of its end */
     enum log_level level;
     const char *text;
     const struct log_field *fields;

@@ -50,6 +50,19 @@ struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_
     return e;
 }
 
+static void list_alerts(struct notify_notice *notice, struct arena *a, const struct notification *n, uint64_t alerts_max)
+{
+    size_t sent = alerts_max && alerts_max < n->alerts_count ? (size_t)alerts_max : n->alerts_count;
+    notice->cut = n->alerts_count - sent;
+    for (size_t i = 0; i < sent; i++)
+        notice->resolved += n->alerts[i].resolved;
+    notice->listed_count = n->alerts_count < NOTIFY_LISTED_MAX ? n->alerts_count : NOTIFY_LISTED_MAX;
+    struct notify_listed *v = arena_alloc_array(a, notice->listed_count, sizeof *v);
+    for (size_t i = 0; i < notice->listed_count; i++)
+        v[i] = (struct notify_listed){ n->alerts[i].alert->fp, n->alerts[i].resolved };
+    notice->listed = v;
+}
+
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind, const struct notify_flush *f,
                    const struct run *r, struct str err)
 {
@@ -67,6 +80,8 @@ void notify_notice(struct notify_out *out, enum notify_notice_kind kind, const s
     e->notice.integration = arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
     e->notice.attempts = r->attempts;
     e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* without those that are muted */
+    if (r->n)
+        list_alerts(&e->notice, &out->arena, r->n, r->integration->alerts_max);
 }
 
 struct notify_receivers *notify_receivers_retain(struct notify_receivers *r)

@@ -42,6 +42,7 @@ struct notify_integration {
     const char *name;      /* row->name: "webhook" */
     uint32_t idx;          /* within the receiver's list of this kind */
     bool send_resolved;
+    uint64_t alerts_max;   /* of a message; 0: all */
 };
 struct notify_receiver {
     struct str name;
@@ -96,10 +97,18 @@ enum notify_notice_kind {
     NOTIFY_NOTICE_ANSWERS_AGAIN,   /* info: ... it does: receiver, integration, aggrGroup */
     NOTIFY_NOTICE_ALERT_REFUSED,   /* error "error on set alert": err */
 };
+#define NOTIFY_LISTED_MAX 128
+struct notify_listed {
+    fingerprint fp;
+    bool resolved;
+};
 struct notify_notice {
     enum notify_notice_kind kind;
     struct str group_key, receiver, integration; /* integration as "webhook[0]" */
     size_t alerts;
+    size_t resolved, cut;               /* of them: sent as resolved; left out at the end, for alerts_max */
+    const struct notify_listed *listed; /* the first of them, if a notification was made */
+    size_t listed_count;
     uint32_t attempts;
     double seconds;
     struct str err;

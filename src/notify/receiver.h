@@ -105,6 +105,7 @@ struct receiver_row {
     /* Files that are read once, when the configuration is put in force, and not at each attempt. NULL: there are none.
      * Nobody else has seen the config as yet. */
     bool (*load)(void *config, const struct receiver_env *env, struct arena *a, struct err *err);
+    uint64_t (*alerts_max)(const void *config); /* a message has only the first so many; 0, or NULL: all */
 };
 /* For load(): the file's text, trimmed, in the arena; errors get the prefix. "" for an empty path. */
 MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *a, struct str path,

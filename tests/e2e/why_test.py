@@ -1,5 +1,6 @@
 """Why was somebody told, or nobody: nine alerts, each with its own fate, asked over the API and by tocsinctl; also after kill -9, and of a
 replica that did not send. And what replicas know of each other."""
+import datetime
 import pathlib
 import socket
 
@@ -110,6 +111,8 @@ def that_its_group_was_told_does_not_mean_that_an_alert_was():
     post_alerts(s.port, alert("Rare", {"host": "late"}))
     true_reason(s.port, "Rare", "Nobody was told. Its group for pager waits for its time, 2", "late")
     true_reason(s.port, "Both", "pager/webhook[0] was told. The route to strict is active only during")
+    totals = get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DBoth")["totals"]
+    assert (totals["active"], totals["muted"]) == (1, 0), totals
     true_reason(s.port, "Target", "would be muted by an inhibition rule")
 
 
@@ -121,6 +124,83 @@ def the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out():
     post_alerts(s.port, alert("Silenced", ends=time.time() - 1), alert("Lapses", ends=time.time() + 3))
     true_reason(s.port, "Silenced", f"It was muted by silence {id} of ann. Nobody was told")
     wait_for("its end", lambda: [e["text"].split()[0] for e in events(s.port, "kind=alert&filter=alertname%3DLapses")] != ["fires"], 30)
+
+
+def host(name, **times):
+    return alert("Told", {"host": name}, **times)
+
+
+def the_past_is_not_judged_by_the_routes_of_today():
+    text = config(strict_sink())
+    s = Server(text.replace("[alertname]", "[dc]"))
+    post_alerts(s.port, host("over"), host("on"))
+    true_reason(s.port, "Told", FATES["Told"], "over")
+    post_alerts(s.port, host("over", ends=time.time()))
+    true_reason(s.port, "Told", "its end was told", "over")
+    told = [e["text"] for e in events(s.port, "kind=notification&filter=host%3Dover")]
+    assert "(1 resolved)" in told[0] and "resolved" not in told[-1], told
+    pathlib.Path(s.config_path).write_text(text.replace("Nowhere", "Told"))
+    assert call(s.port, "POST", "/-/reload")[0] == 200
+    true_reason(s.port, "Told", "was told that it fired (by a route that it does not take now); its end was told", "over")
+    true_reason(s.port, "Told", "was told (by a route", "on")
+
+
+def each_alert_of_a_group_has_its_own_story():
+    status = [200]
+    s = Server(config(Sink(answer=lambda n, path, body: status[0])))
+    post_silence(s.port, silence({"host": "never"}))
+    post_alerts(s.port, host("a"), host("b"), host("never"))
+    true_reason(s.port, "Told", FATES["Told"], "b")
+    post_silence(s.port, silence({"host": "b"}))
+    post_alerts(s.port, host("c"), host("never", ends=time.time()))
+    true_reason(s.port, "Told", FATES["Told"], "c")
+    true_reason(s.port, "Told", "was told before", "b")
+    true_reason(s.port, "Told", "Nobody was told while it fired", "never")
+    assert not events(s.port, "kind=notification&filter=alertname%3DTold&filter=host%3Dnever")
+    status[0] = 401
+    post_alerts(s.port, host("a", ends=time.time()))
+    true_reason(s.port, "Told", "was told that it fired; its end was not delivered", "a")
+    true_reason(s.port, "Told", "it was told of this alert before", "c")
+
+
+def what_is_cut_or_not_listed_is_not_called_told():
+    s = Server(config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}'))
+    post_alerts(s.port, *[alert("Refused", {"host": h}) for h in "ab"], *[host(f"h{i:03}") for i in range(130)])
+    true_reason(s.port, "Refused", "max_alerts cut it", "b")
+    true_reason(s.port, "Told", FATES["Told"], "h129")
+    post_alerts(s.port, alert("Refused", {"host": "a"}, ends=time.time()), host("h129", ends=time.time()))
+    true_reason(s.port, "Refused", "was told that it fired; its end is not sent", "a")
+    true_reason(s.port, "Told", "whether of this alert is not known", "h129")
+
+
+def an_alert_that_flaps_between_two_flushes_was_not_told_anew():
+    s = Server(config(strict_sink()))
+    post_alerts(s.port, alert("Rare"))
+    true_reason(s.port, "Rare", FATES["Told"])
+    for over in (True, False, True):
+        time.sleep(0.005)  # the history counts milliseconds
+        post_alerts(s.port, alert("Rare", ends=time.time() if over else None))
+    true_reason(s.port, "Rare", "was not told anew")
+
+
+def a_replica_that_was_away_knows_when_an_alert_ended():
+    c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
+    here, away = c.nodes
+    post_alerts(here.port, alert("Told"))
+    true_reason(away.port, "Told", FATES["Told"])
+    on_disk(away, b"\x09alertname\x04Told")
+    on_disk(away, b"pager/webhook[0]")
+    away.kill()
+    post_alerts(here.port, alert("Told", ends=time.time()), alert("Missed"))
+    ended = time.time()
+    wait_for("the notification", lambda: "[0] was told" in why(here.port, "Missed")["answer"], 60)
+    post_alerts(here.port, alert("Missed", ends=time.time()))
+    away.restart()
+    for name in ("Told", "Missed"):
+        wait_for("its story", lambda n=name: "was told that it fired; its end was told" in why(away.port, n)["answer"], 60)
+    said = lambda: datetime.datetime.strptime(why(away.port, "Told")["answer"].split()[3][:-1], "%Y-%m-%dT%H:%M:%S.%f%z").timestamp()
+    wait_for("the time of its end", lambda: said() < ended + 0.01, 20)
+    assert "resolved" not in sent(away.port, "Told")[0]
 
 
 def a_receiver_that_hangs_was_not_reached():
@@ -263,4 +343,6 @@ main([each_fate_has_its_true_reason_also_after_a_kill, what_happened_is_told_new
       an_acknowledgement_ends_with_its_alert, that_its_group_was_told_does_not_mean_that_an_alert_was,
       the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out, a_torn_end_of_the_file_costs_nothing_that_comes_later,
       labels_steer_no_terminal_and_hide_no_group, replicas_that_did_not_hear_each_other_are_why_it_was_told_twice,
-      alerts_are_counted_by_hour_route_and_muter, a_receiver_that_hangs_was_not_reached])
+      alerts_are_counted_by_hour_route_and_muter, a_receiver_that_hangs_was_not_reached, the_past_is_not_judged_by_the_routes_of_today,
+      each_alert_of_a_group_has_its_own_story, what_is_cut_or_not_listed_is_not_called_told,
+      an_alert_that_flaps_between_two_flushes_was_not_told_anew, a_replica_that_was_away_knows_when_an_alert_ended])

@@ -123,5 +123,10 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row incidentio_row = { RECEIVER_ROW(RECEIVER_INCIDENTIO, incidentio, true), .step = step,
+static uint64_t alerts_max(const void *config)
+{
+    return ((const struct incidentio_config *)config)->max_alerts;
+}
+
+const struct receiver_row incidentio_row = { RECEIVER_ROW(RECEIVER_INCIDENTIO, incidentio, true), .step = step, .alerts_max = alerts_max,
                                            .load = load };

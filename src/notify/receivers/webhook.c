@@ -69,4 +69,9 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     return SEND_REQUEST;
 }
 
-const struct receiver_row webhook_row = { RECEIVER_ROW(RECEIVER_WEBHOOK, webhook, true), .step = step };
+static uint64_t alerts_max(const void *config)
+{
+    return ((const struct webhook_config *)config)->max_alerts;
+}
+
+const struct receiver_row webhook_row = { RECEIVER_ROW(RECEIVER_WEBHOOK, webhook, true), .step = step, .alerts_max = alerts_max };

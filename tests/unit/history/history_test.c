@@ -221,6 +221,44 @@ static void one_that_was_away_hears_what_it_missed_in_its_place(void **state)
     arena_deinit(&a);
 }
 
+static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(void **state)
+{
+    static const struct {
+        uint64_t count, cut;
+        enum history_part third, other;
+    } cases[] = {
+        { 3, 0, HISTORY_PART_FIRING, HISTORY_PART_NONE },
+        { 4, 0, HISTORY_PART_FIRING, HISTORY_PART_UNKNOWN },
+        { 4, 2, HISTORY_PART_CUT, HISTORY_PART_NONE },
+    };
+    struct history *h = history_new(0);
+    struct buf list = { 0 }, file = { 0 };
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (fingerprint fp = 1; fp <= 3; fp++)
+        history_list_add(&list, fp, fp == 2);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++, buf_reset(&file)) {
+        struct history_event e = { .kind = HISTORY_SENT, .at = 5, .count = cases[i].count, .cut = cases[i].cut, .list = buf_view(&list) };
+        history_write(&file, &e);
+        assert_int_equal(history_restore(h, buf_view(&file)), file.n);
+        struct history_view *v = history_view(h);
+        assert_true(history_view_next(v, &a, &e));
+        assert_int_equal(history_part_of(&e, 2), HISTORY_PART_RESOLVED);
+        assert_int_equal(history_part_of(&e, 3), cases[i].third);
+        assert_int_equal(history_part_of(&e, 9), cases[i].other);
+        e.list.n--; /* a part of an item is none */
+        assert_int_equal(history_list_count(&e), 2);
+        history_view_free(v);
+    }
+    history_write(&file, &(struct history_event){ .kind = HISTORY_SENT, .count = 1, .cut = 2, .list = buf_view(&list) });
+    assert_int_equal(history_restore(h, buf_view(&file)), 0);
+    history_free(h);
+    buf_deinit(&list);
+    buf_deinit(&file);
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -231,6 +269,7 @@ int main(void)
         cmocka_unit_test(an_alert_that_goes_on_firing_is_said_once),
         cmocka_unit_test(one_that_was_away_hears_what_it_missed_in_its_place),
         cmocka_unit_test(what_other_replicas_say_is_added_with_their_name),
+        cmocka_unit_test(a_notification_says_which_alerts_it_had_or_that_it_does_not_know),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
