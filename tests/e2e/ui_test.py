@@ -216,6 +216,32 @@ def a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
 
 
 @in_browser
+def a_tap_does_no_more_than_the_page_shows(w, b):
+    id = post_silence(w.port, silence({"alertname": "Stale"}))
+    b.load(w.port, f"#/silences/{id}")
+    end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
+    b.driver.execute_script(end_then_tap, f"api/v2/silence/{id}", b.find("button", "+1h"))
+    b.see("has ended meanwhile")
+    assert not silences_of(w, "Stale")
+    odd = {"i": "\x1b[2J\r\tz"}
+    post_alerts(w.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
+    post_silence(w.port, {**silence({"alertname": "Family"}, author="bob"), "annotations": {"until": "resolved"}})
+    b.load(w.port, "#/alert/" + [a for a in get_json(w.port, "/api/v2/alerts?filter=alertname%3DFamily") if "x" not in a["labels"]][0]["fingerprint"])
+    b.see("Nobody is told")
+    assert "sibling" not in b.text()
+    b.driver.execute_script("window.confirm = (question) => document.body.append(question)")
+    b.press("button", "Give back")
+    b.see("also gives back 1 alert")
+    assert silences_of(w, "Family")
+    b.load(w.port, "#/alerts?filter=alertname%3DFamily")
+    b.press(".row > .actions button", "Silence")
+    b.see("Mutes nothing now")
+    b.open(w.port, "#/alerts?receiver=oncall")
+    wait_for("the sheet to close", lambda: "Mutes nothing now" not in b.text(), 20)
+    post_alerts(w.port, alert("Family", odd, ends=time.time()), alert("Family", {**odd, "x": "sibling"}, ends=time.time()))
+
+
+@in_browser
 def huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
     labels = {"huge": "yes", "text": "\u202e" + "W" * 1000}
     post_alerts(w.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
@@ -387,6 +413,6 @@ main([types_hold, the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_o
       why_says_the_true_reason_on_the_replica_that_did_not_send, links_of_ten_years_open_the_right_page, a_query_is_typed_run_and_shared, a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped, native_histograms_and_exemplars_are_drawn,
       an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert, the_routing_tree_leads_to_alerts_which_have_bars_of_their_day,
       silences_say_what_they_mute_and_three_are_ended_at_once, a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be,
-      huge_labels_leave_the_buttons_on_a_phone_s_screen,
+      a_tap_does_no_more_than_the_page_shows, huge_labels_leave_the_buttons_on_a_phone_s_screen,
       behind_a_login_proxy_with_a_prefix_the_user_is_the_author, every_page_is_accessible_fits_a_phone_and_asks_nobody_else, budgets_hold,
       a_replica_that_dies_is_named_and_the_page_recovers_by_itself])

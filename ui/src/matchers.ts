@@ -60,12 +60,14 @@ export function filterOf(query: string): Filter {
 
 export const operator = (m: Matcher) => (m.isEqual ? (m.isRegex ? "=~" : "=") : m.isRegex ? "!~" : "!=");
 const plainName = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
-export const showMatcher = (m: Matcher) =>
-  `${plainName.test(m.name) ? m.name : JSON.stringify(m.name)}${operator(m)}${JSON.stringify(m.value)}`;
+const spell = (m: Matcher, quote: (text: string) => string) => `${plainName.test(m.name) ? m.name : quote(m.name)}${operator(m)}${quote(m.value)}`;
+export const showMatcher = (m: Matcher) => spell(m, JSON.stringify);
 export const showFilter = (ms: Matcher[]) => (ms.length ? `{${ms.map(showMatcher).join(", ")}}` : "");
 export const equals = (name: string, value: string): Matcher => ({ name, value, isRegex: false, isEqual: true });
 export const fromLabels = (ls: Labels): Matcher[] => Object.entries(ls).map(([n, v]) => equals(n, v));
 export const same = (a: Matcher, b: Matcher) => showMatcher(a) === showMatcher(b);
 
-export const filterParams = (ms: Matcher[]) => new URLSearchParams(ms.map((m) => ["filter", showMatcher(m)]));
+/* Only these three escapes mean the same to both of the server's parsers. */
+const forServer = (text: string) => `"${text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n")}"`;
+export const filterParams = (ms: Matcher[]) => new URLSearchParams(ms.map((m) => ["filter", spell(m, forServer)]));
 export const quoteRegex = (text: string) => text.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&");

@@ -12,7 +12,7 @@ export function Loaded<T>({ live, children }: { live: Live<T>; children: (data: 
     <>
       {error && (
         <p class="trouble" role="alert">
-          {data === undefined ? error.message : `As of ${clock(at, true)}, ${relative(at)}: ${error.message}`}{" "}
+          {data === undefined ? error.message : `As of ${clock(at, true)}: ${error.message}`}{" "}
           <button onClick={again}>Retry</button>
         </p>
       )}

@@ -5,7 +5,7 @@ import { remember, remembered } from "../author";
 import { filterParams } from "../matchers";
 import { Trouble, alertsCount } from "../parts";
 import { full, now } from "../time";
-import type { Acks, Alert, Match, Matcher, Session } from "../types";
+import type { Acks, Alert, Match, Matcher, Mutes, Session } from "../types";
 
 const MINUTES = 15;
 
@@ -19,13 +19,23 @@ async function acknowledge(matchers: Matcher[], firing: number, createdBy: strin
   });
 }
 
+/* An acknowledgement ends as a whole. `shown`: how many alerts the row has. */
+async function giveBack(held: string[], shown: number): Promise<void> {
+  const mutes = await get<Mutes>("api/v2/tocsin/mutes");
+  const others = held.reduce((n, id) => n + (mutes[id] ?? 0), 0) - shown;
+  if (others > 0 && !confirm(`This also gives back ${held.length > 1 ? "up to " : ""}${alertsCount(others)} outside this row.`)) return;
+  await Promise.all(held.map((id) => send("DELETE", `api/v2/silence/${id}`)));
+}
+
 /* The acknowledgements that hold all of these alerts; none if one is not held. */
 export function acksOf(alerts: Alert[], acks: Acks): string[] {
   const ids = alerts.map((a) => a.status.silencedBy.filter((id) => id in acks));
   return ids.length && ids.every((x) => x.length) ? [...new Set(ids.flat())] : [];
 }
 
-export function AckButton({ matchers, firing, held, session, done }: { matchers: Matcher[]; firing: number; held: string[]; session: Session; done: () => void }) {
+export function AckButton({ matchers, firing, shown, held, session, done }: {
+  matchers: Matcher[]; firing: number; shown: number; held: string[]; session: Session; done: () => void;
+}) {
   const [act, error] = useChange(done);
   const [asking, ask] = useState(false);
   const tap = () => {
@@ -35,7 +45,7 @@ export function AckButton({ matchers, firing, held, session, done }: { matchers:
   };
   return (
     <>
-      {held.length ? <button onClick={() => act(() => Promise.all(held.map((id) => send("DELETE", `api/v2/silence/${id}`))))}>Give back</button>
+      {held.length ? <button onClick={() => act(() => giveBack(held, shown))}>Give back</button>
         : <button class="primary" data-key="a" title="Quiet until it is resolved" onClick={tap}>Ack</button>}
       <Trouble text={error} />
       {asking && <WhoAreYou close={() => ask(false)} named={(author) => { ask(false); remember(author); act(() => acknowledge(matchers, firing, author)); }} />}

@@ -23,14 +23,14 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
               <p><AlertState a={a} acks={acks} outOfHours={groups.every((g) => g.states.muted)} />; began <Time at={a.startsAt} />, last heard <Time at={a.updatedAt} ago /> <DayBars hours={hours} /></p>
               <LabelList labels={a.labels} />
               <div class="tools">
-                <AckButton matchers={fromLabels(a.labels)} firing={1} held={acksOf([a], acks)} session={session} done={live.again} />
+                <AckButton matchers={fromLabels(a.labels)} firing={1} shown={1} held={acksOf([a], acks)} session={session} done={live.again} />
                 <a class="button" href={labelsLink("silences/new", a.labels)}>Silence</a>
                 <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>In its group</a>
                 <Source a={a} session={session} />
               </div>
               <dl>{Object.entries(a.annotations).map(([n, v]) => <><dt>{n}</dt><dd class="description"><Text text={v} /></dd></>)}</dl>
             </article>
-            <Accounts key={a.status.state} matchers={fromLabels(a.labels)} />
+            <Accounts which={which} key={a.status.state} matchers={fromLabels(a.labels)} />
           </>
         );
       }}
@@ -42,7 +42,7 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
 function PastAlert({ which }: { which: string }) {
   return (
     <Loaded live={useOwn<{ events: Event[] }>("events?limit=1&" + which)}>
-      {({ events: [e] }) => e ? <Accounts matchers={fromLabels(e.labels)} /> : <Empty>No alert has this fingerprint, and none had it as far back as the history goes.</Empty>}
+      {({ events: [e] }) => e ? <Accounts which={which} matchers={fromLabels(e.labels)} /> : <Empty>No alert has this fingerprint, and none had it as far back as the history goes.</Empty>}
     </Loaded>
   );
 }

@@ -176,7 +176,7 @@ function GroupRow({ g, last, hours, filter, acks, open, toggle, pick, silence, a
         {last && !open ? <Attempt e={last} /> : !ask.has("by") && <span class="dim">for {g.receiver}</span>}
       </div>
       <span class="actions">
-        <AckButton matchers={matchers} firing={g.states.active} held={held} session={session} done={again} />
+        <AckButton matchers={matchers} firing={g.states.active} shown={g.count} held={held} session={session} done={again} />
         <button data-key="s" onClick={() => silence(matchers)}>Silence</button>
         <a class="button" data-key="w" href={labelsLink("why", Object.keys(all).length ? all : g.examples[0].labels)}>Why</a>
       </span>
@@ -210,7 +210,7 @@ function OpenGroup({ g, ask, pick, silence, session }: {
       {g.annotations.summary && g.annotations.description && <p class="description"><Text text={g.annotations.description} /></p>}
       {told && (
         <p class="told">
-          {told.map((e) => <Attempt e={e} />)}
+          {told.map((e) => (isOf(e, g) || !e.ok ? <Attempt e={e} /> : <span class="dim">✉ {e.receiver} not told since this began</span>))}
           {told.length === 0 && <span class="dim">No notification of it is known.</span>}
           <a href={`#/group/${g.id}`}>Link to this group</a>
         </p>

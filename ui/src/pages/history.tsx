@@ -1,7 +1,7 @@
 /* What happened: a lane for each name of alert on top, when it fired and who was told; the same in words below. */
 import { useRef } from "preact/hooks";
 import { get, useLive } from "../api";
-import { filterOf, showFilter, showMatcher } from "../matchers";
+import { filterOf, filterParams, showFilter } from "../matchers";
 import { Empty, Loaded, Time, Words } from "../parts";
 import { type Place, go, withParams } from "../router";
 import { clock, full, now, parseSpan } from "../time";
@@ -88,7 +88,7 @@ export function HistoryPage({ place }: { place: Place }) {
   const ask = new URLSearchParams(place.params);
   ask.delete("span");
   ask.delete("filter");
-  for (const m of filter.matchers) ask.append("filter", showMatcher(m));
+  filterParams(filter.matchers).forEach((m) => ask.append("filter", m));
   if (!ask.has("limit")) ask.set("limit", "1000");
   const load = async (signal: AbortSignal) => {
     const to = given ? Date.parse(given) : now();

@@ -9,10 +9,11 @@ import { clock, fromField, full, now, parseSpan, relative, span, toField } from 
 import type { Match, Matcher, Mutes, Session, Silence } from "../types";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
+const NO_COMMENT = "silenced from the pages";
 
 const inShell = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
 const commandOf = (ms: Matcher[], duration: string, comment: string, later: number) =>
-  `tocsinctl silence add -d ${inShell(duration)} -c ${inShell(comment)}${later > now() ? ` --start=${full(later)}` : ""} ${ms.map((m) => inShell(showMatcher(m))).join(" ")}`;
+  `tocsinctl silence add -d ${inShell(duration)} -c ${inShell(comment || NO_COMMENT)}${later > now() ? ` --start=${full(later)}` : ""} ${ms.map((m) => inShell(showMatcher(m))).join(" ")}`;
 
 export function SilenceForm({ start, rest = "", session, old, done }: {
   start: { matchers: Matcher[]; comment?: string; duration?: string; author?: string }; rest?: string; session: Session; old?: Silence; done: (id: string) => void;
@@ -59,7 +60,7 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
     if (ms === null || ms <= 0) return fail("how long? 30m, 2h, 1d");
     fail("");
     const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
-      id: old?.id, matchers: used, createdBy: author, comment: comment || "silenced from the pages",
+      id: old?.id, matchers: used, createdBy: author, comment: comment || NO_COMMENT,
       annotations: old && (sameEnd ? old.annotations : withFixedEnd(old)),
       startsAt: old?.status.state === "active" ? old.startsAt : full(later || now() - 60_000), endsAt: full(end()),
     });
@@ -117,6 +118,8 @@ export function SilenceSheet({ matchers, session, close, done }: { matchers: Mat
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => {
     dialog.current?.showModal();
+    addEventListener("hashchange", close);
+    return () => removeEventListener("hashchange", close);
   }, []);
   return (
     <dialog ref={dialog} onClose={close} aria-label="Silence">
@@ -170,8 +173,14 @@ const leftOf = (s: Silence) => {
 const isAck = (s: Silence) => s.annotations?.until === "resolved";
 const withFixedEnd = (s: Silence) => (isAck(s) ? { ...s.annotations, until: undefined } : s.annotations);
 const expire = (s: Silence) => send("DELETE", `api/v2/silence/${s.id}`);
-const extend = (s: Silence, ms: number) =>
-  send("POST", "api/v2/silences", { ...s, status: undefined, updatedAt: undefined, endsAt: full(Date.parse(s.endsAt) + ms) });
+/* What is shown may be old, and posting a silence that is over makes a new one. */
+async function extend({ id }: Silence, ms: number): Promise<void> {
+  const s = await get<Silence>(`api/v2/silence/${id}`);
+  if (s.status.state === "expired") throw new Error("not extended: the silence has ended meanwhile");
+  const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences",
+    { ...s, status: undefined, updatedAt: undefined, endsAt: full(Date.parse(s.endsAt) + ms) });
+  if (silenceID !== id) go(`#/silences/${silenceID}`);
+}
 
 function Actions({ s, again }: { s: Silence; again: () => void }) {
   const [act, error] = useChange(again);

@@ -38,9 +38,9 @@ function ItsRules({ name }: { name: string }) {
   );
 }
 
-export function Accounts({ matchers }: { matchers: Matcher[] }) {
+export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: string }) {
   return (
-    <Loaded live={useOwn<Why[]>("why?" + filterParams(matchers))}>
+    <Loaded live={useOwn<Why[]>("why?" + filterParams(matchers) + (which ? "&" + which : ""))}>
       {(all) => all.map((w) => (
         <article class="card">
           <h2><Words text={w.answer} /></h2>
