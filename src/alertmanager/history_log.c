@@ -23,6 +23,7 @@ struct history_log {
     struct thread thread;
     struct loop_call stop;
     struct arena arena;
+    struct buf early_asks; /* each behind its length */
     struct buf list; /* of the event in the making */
     struct str_list members; /* names that were there last, in memory of their own */
     struct buf names;
@@ -145,17 +146,46 @@ void history_log_on_news(struct history_log *l, history_tell_fn *tell, void *arg
     l->tell_arg = arg;
 }
 
-/* An ask: since when (varint), and who asks. */
+static bool is_member(const struct history_log *l, struct str name)
+{
+    for (size_t i = 0; i < l->members.n; i++)
+        if (str_eq(l->members.v[i], name))
+            return true;
+    return false;
+}
+
+/* An ask: since when (varint), and who asks. Who had left sees us a moment before we see it, and nothing can be sent to it till then. */
 static void answer(struct history_log *l, struct str ask)
 {
+    enum { EARLY_BYTES_MAX = 4096 };
+    const struct str whole = ask;
     struct buf events = { 0 };
     wall_ms since;
     if (!l->tell || !varint_take(&ask, &since) || ask.n == 0)
         return;
+    if (!is_member(l, ask)) {
+        if (l->early_asks.n > EARLY_BYTES_MAX)
+            buf_reset(&l->early_asks);
+        if (whole.n < EARLY_BYTES_MAX) {
+            uvarint_write(&l->early_asks, whole.n);
+            buf_str(&l->early_asks, whole);
+        }
+        return;
+    }
     history_tell(l->history, l->self, since, &events);
     if (events.n)
         l->tell(l->tell_arg, ask, STR(HISTORY_MESH_KEY), buf_view(&events));
     buf_deinit(&events);
+}
+
+static void answer_early_asks(struct history_log *l)
+{
+    struct buf asks = l->early_asks;
+    uint64_t n;
+    l->early_asks = (struct buf){ 0 };
+    for (struct str rest = buf_view(&asks); uvarint_take(&rest, &n); rest = str_from(rest, n))
+        answer(l, str_sub(rest, 0, n));
+    buf_deinit(&asks);
 }
 
 void history_log_hear(struct history_log *l, wall_ms now, struct str key, struct str bytes)
@@ -269,6 +299,7 @@ void history_log_members(struct history_log *l, wall_ms now, const struct claim_
     l->self = members->n ? names[members->self] : STR_EMPTY;
     if (l->tell && came_count)
         ask_who_came(l, came, came_count);
+    answer_early_asks(l);
     mem_free(came);
     added(l);
 }
@@ -300,6 +331,7 @@ static void free_all(struct history_log *l)
     buf_deinit(&l->names);
     buf_deinit(&l->shared);
     buf_deinit(&l->list);
+    buf_deinit(&l->early_asks);
     buf_deinit(&l->path);
     buf_deinit(&l->old_path);
     mem_free(l);

@@ -203,6 +203,20 @@ def a_replica_that_was_away_knows_when_an_alert_ended():
     assert "resolved" not in sent(away.port, "Told")[0]
 
 
+def a_replica_that_had_left_under_its_name_hears_what_it_missed():
+    c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
+    here, away = c.nodes
+    away.more.append("--cluster.peer-name=away")
+    away.stop()
+    away.restart()
+    c.wait_whole()
+    away.stop()
+    post_alerts(here.port, alert("Told"))
+    on_disk(here, b"pager/webhook[0]")
+    away.restart()
+    on_disk(away, b"pager/webhook[0]")
+
+
 def a_receiver_that_hangs_was_not_reached():
     with socket.create_server(("127.0.0.1", 0)) as mute:
         s = Server(config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/"))
@@ -345,4 +359,5 @@ main([each_fate_has_its_true_reason_also_after_a_kill, what_happened_is_told_new
       labels_steer_no_terminal_and_hide_no_group, replicas_that_did_not_hear_each_other_are_why_it_was_told_twice,
       alerts_are_counted_by_hour_route_and_muter, a_receiver_that_hangs_was_not_reached, the_past_is_not_judged_by_the_routes_of_today,
       each_alert_of_a_group_has_its_own_story, what_is_cut_or_not_listed_is_not_called_told,
-      an_alert_that_flaps_between_two_flushes_was_not_told_anew, a_replica_that_was_away_knows_when_an_alert_ended])
+      an_alert_that_flaps_between_two_flushes_was_not_told_anew, a_replica_that_had_left_under_its_name_hears_what_it_missed,
+      a_replica_that_was_away_knows_when_an_alert_ended])
