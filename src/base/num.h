@@ -27,9 +27,17 @@ size_t num_format_f64(char out[NUM_F64_MAX], double v); /* shortest 'g' as Prome
 
 /* Decimal digits of v at p, at most 20 bytes, no NUL; returns the end. */
 char *num_put_u64(char *p, uint64_t v);
-/* Shortest text: 'f' for 0 and 1e-6 <= |v| < 1e21, else 'e'; NaN, +Inf, -Inf. At most NUM_PLAIN_MAX bytes, no NUL; returns
- * the end. */
-#define NUM_PLAIN_MAX 32
+/* Shortest text: 'f' for 0 and 1e-6 <= |v| < 1e21, else 'e'; NaN, +Inf, -Inf. p has room for NUM_PLAIN_MAX bytes; no
+ * NUL; returns the end. */
+#define NUM_PLAIN_MAX 40
 char *num_put_plain(char *p, double v);
+/* A row of n such texts, each behind its lead; p has room for n times NUM_LED_MAX. Much faster than one by one where neighbours
+ * are whole numbers of one length, as those of a counter are. */
+struct num_lead {
+    char p[31];
+    uint8_t n;
+};
+#define NUM_LED_MAX (sizeof(struct num_lead) + NUM_PLAIN_MAX)
+char *num_put_row(char *p, const struct num_lead *leads, const double *v, size_t n);
 
 #endif

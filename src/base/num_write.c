@@ -6,6 +6,7 @@
 #include "base/num.h"
 
 #include "base/bytes.h"
+#include "base/mem.h"
 #include "base/pow10_int.h"
 
 #include <math.h>
@@ -46,9 +47,9 @@ char *num_put_u64(char *p, uint64_t v)
 }
 
 struct shortest {
-    char digits[20];
-    int count; /* of digits, no trailing zeros; "0" for zero */
-    int point; /* value = 0.digits * 10^point */
+    char digits[40]; /* filled up with zeros, so that a fixed number can be copied from anywhere among the first 24 */
+    int count;       /* of digits, no trailing zeros; "0" for zero */
+    int point;       /* value = 0.digits * 10^point */
 };
 
 static uint64_t round_to_odd(uint64_t hi, uint64_t lo, uint64_t cp)
@@ -69,67 +70,47 @@ static struct pow10 power_up(int e)
     return p;
 }
 
-static void decimal_of(uint64_t fraction, int biased, uint64_t *digits, int *exponent)
+/* Which of the candidates it is cannot be foreseen, so the choice is reckoned and not branched on. */
+static inline uint64_t decimal_of(uint64_t fraction, int biased, int *exponent)
 {
-    const int bias = 1075;
-    uint64_t c = fraction;
-    int q = 1 - bias;
-    if (biased) {
-        c |= 1ull << 52;
-        q = biased - bias;
-        if (q <= 0 && q > -53 && (c & ((1ull << -q) - 1)) == 0) {
-            *digits = c >> -q; /* a small integer */
-            *exponent = 0;
-            return;
-        }
-    }
-    bool odd = c & 1;
-    bool closer_below = fraction == 0 && biased > 1;
-    uint64_t below = 4 * c - 2 + closer_below, at = 4 * c, above = 4 * c + 2;
-    int k = (q * 1262611 - (closer_below ? 524031 : 0)) >> 22; /* floor(log10 of the interval) */
-    int h = q + ((-k * 1741647) >> 19) + 1;                   /* q + floor(log2(10^-k)) + 1 */
-    struct pow10 g = power_up(-k);
-    uint64_t lower = round_to_odd(g.hi, g.lo, below << h) + odd;
-    uint64_t v = round_to_odd(g.hi, g.lo, at << h);
-    uint64_t upper = round_to_odd(g.hi, g.lo, above << h) - odd;
-    uint64_t s = v / 4;
-    if (s >= 10) {
-        uint64_t tens = s / 10;
-        bool down_fits = lower <= 40 * tens, up_fits = 40 * tens + 40 <= upper;
-        if (down_fits != up_fits) {
-            *digits = tens + up_fits;
-            *exponent = k + 1;
-            return;
-        }
-    }
-    bool down_fits = lower <= 4 * s, up_fits = 4 * s + 4 <= upper;
+    const uint64_t c = biased ? fraction | 1ull << 52 : fraction;
+    const int q = (biased ? biased : 1) - 1075;
+    const bool odd = c & 1, closer_below = fraction == 0 && biased > 1;
+    const uint64_t below = 4 * c - 2 + closer_below, at = 4 * c, above = 4 * c + 2;
+    const int k = (q * 1262611 - (closer_below ? 524031 : 0)) >> 22; /* floor(log10 of the interval) */
+    const int h = q + ((-k * 1741647) >> 19) + 1;                    /* q + floor(log2(10^-k)) + 1 */
+    const struct pow10 g = power_up(-k);
+    const uint64_t lower = round_to_odd(g.hi, g.lo, below << h) + odd;
+    const uint64_t v = round_to_odd(g.hi, g.lo, at << h);
+    const uint64_t upper = round_to_odd(g.hi, g.lo, above << h) - odd;
+    const uint64_t s = v / 4, ten = s - s % 10;
+    const bool ten_fits = lower <= 4 * ten, next_ten_fits = 4 * ten + 40 <= upper;
+    const bool s_fits = lower <= 4 * s, next_fits = 4 * s + 4 <= upper, next_is_nearer = v + (s & 1) > 4 * s + 2;
+    const uint64_t shorter = ten + 10 * next_ten_fits, longer = s + (s_fits != next_fits ? next_fits : next_is_nearer);
     *exponent = k;
-    if (down_fits != up_fits) {
-        *digits = s + up_fits;
-        return;
-    }
-    uint64_t mid = 4 * s + 2;
-    *digits = s + (v > mid || (v == mid && (s & 1)));
+    return longer + (shorter - longer) * ((s >= 10) & (ten_fits != next_ten_fits));
 }
 
-static void shortest_of(double magnitude, struct shortest *out)
+static inline void shortest_of(double magnitude, struct shortest *out)
 {
-    uint64_t bits;
-    memcpy(&bits, &magnitude, sizeof bits);
+    const uint64_t bits = f64_bits(magnitude), sixteen_digits = (uint64_t)EIGHT_DIGITS * EIGHT_DIGITS;
     ASSERT(bits >> 63 == 0);
-    if (bits == 0) {
-        *out = (struct shortest){ .digits = "0", .count = 1, .point = 1 };
+    memset(out->digits, '0', sizeof out->digits);
+    out->count = out->point = 1;
+    if (bits == 0)
         return;
-    }
-    uint64_t digits;
     int exponent;
-    decimal_of(bits & ((1ull << 52) - 1), (int)(bits >> 52), &digits, &exponent);
-    while (digits % 10 == 0) {
-        digits /= 10;
-        exponent++;
-    }
-    out->count = (int)(num_put_u64(out->digits, digits) - out->digits);
-    out->point = out->count + exponent;
+    uint64_t d = decimal_of(bits & ((1ull << 52) - 1), (int)(bits >> 52), &exponent);
+    for (; UNLIKELY(d < sixteen_digits / 10); d *= 10) /* subnormal */
+        exponent--;
+    const bool has_17 = d >= sixteen_digits;
+    d *= 10 - 9 * (uint64_t)has_17;
+    const uint64_t middle = digits_of(d / EIGHT_DIGITS % EIGHT_DIGITS), last = digits_of(d % EIGHT_DIGITS);
+    out->digits[0] = (char)('0' + d / sixteen_digits);
+    put_be64(out->digits + 1, middle | ZEROS);
+    put_be64(out->digits + 9, last | ZEROS);
+    out->count = last ? 17 - __builtin_ctzll(last) / 8 : middle ? 9 - __builtin_ctzll(middle) / 8 : 1;
+    out->point = exponent + 16 + has_17;
 }
 
 /* A cursor over a fixed array whose size the callers have reckoned: 17 digits, sign, point, "e-308". */
@@ -161,20 +142,20 @@ static char *put_e(char *p, const struct shortest *s, char e)
     return p;
 }
 
-/* For 1e-6 <= value < 1e21 or 0. */
-static char *put_f_plain(char *p, const struct shortest *s)
+/* For 1e-6 <= value < 1e21 or 0. Copies of a fixed size are much the cheaper, and scribble up to 17 bytes past the point. */
+static inline char *put_f(char *p, const struct shortest *s)
 {
     if (s->point <= 0) {
-        p = put(p, "0.00000", 2 - s->point);
-        return put(p, s->digits, s->count);
+        memcpy(p, "0.000000", 8);
+        memcpy(p + 2 - s->point, s->digits, 17);
+        return p + 2 - s->point + s->count;
     }
-    if (s->point >= s->count) {
-        p = put(p, s->digits, s->count);
-        return put(p, "00000000000000000000", s->point - s->count);
-    }
-    p = put(p, s->digits, s->point);
-    *p++ = '.';
-    return put(p, s->digits + s->point, s->count - s->point);
+    memcpy(p, s->digits, 24);
+    if (s->point >= s->count)
+        return p + s->point;
+    p[s->point] = '.';
+    memcpy(p + s->point + 1, s->digits + s->point, 16);
+    return p + s->count + 1;
 }
 
 static void write_f(struct buf *b, const struct shortest *s)
@@ -191,22 +172,6 @@ static void write_f(struct buf *b, const struct shortest *s)
         buf_byte(b, '.');
         buf_append(b, s->digits + s->point, (size_t)(s->count - s->point));
     }
-}
-
-static char *put_f_small(char *p, const struct shortest *s) /* 1e-4 <= value < 1e6 */
-{
-    if (s->point <= 0) {
-        p = put(p, "0.", 2);
-        p = put(p, "0000", -s->point);
-        return put(p, s->digits, s->count);
-    }
-    if (s->point >= s->count) {
-        p = put(p, s->digits, s->count);
-        return put(p, "000000", s->point - s->count);
-    }
-    p = put(p, s->digits, s->point);
-    *p++ = '.';
-    return put(p, s->digits + s->point, s->count - s->point);
 }
 
 static const char *special(double v)
@@ -233,7 +198,7 @@ static size_t format_g(char *out, double v, char e)
     if (signbit(v))
         *p++ = '-';
     int exponent = s.point - 1;
-    p = exponent < -4 || exponent >= 6 ? put_e(p, &s, e) : put_f_small(p, &s);
+    p = exponent < -4 || exponent >= 6 ? put_e(p, &s, e) : put_f(p, &s);
     return (size_t)(p - out);
 }
 
@@ -282,7 +247,12 @@ void num_write_f64(struct buf *b, double v, char fmt, int precision)
     buf_append(b, text, (size_t)(put_e(text, &s, fmt) - text));
 }
 
-static __attribute__((noinline)) char *put_any_plain(char *p, double v)
+static inline bool is_count(double magnitude)
+{
+    return magnitude < 1e15 && magnitude == (double)(int64_t)magnitude;
+}
+
+char *num_put_plain(char *p, double v)
 {
     const char *name = special(v);
     if (UNLIKELY(name != NULL))
@@ -290,19 +260,65 @@ static __attribute__((noinline)) char *put_any_plain(char *p, double v)
     double a = fabs(v);
     if (signbit(v))
         *p++ = '-';
-    if (a < 1e15 && a == trunc(a))
-        return num_put_u64(p, (uint64_t)a);
+    if (is_count(a))
+        return num_put_u64(p, (uint64_t)(int64_t)a);
     struct shortest s;
     shortest_of(a, &s);
-    return a >= 1e-6 && a < 1e21 ? put_f_plain(p, &s) : put_e(p, &s, 'e');
+    return a >= 1e-6 && a < 1e21 ? put_f(p, &s) : put_e(p, &s, 'e');
 }
 
-char *num_put_plain(char *p, double v)
+/* Goes on while leads have so many bytes, 16 at most, and values are whole and have so many digits, 8 at most; returns how many did.
+ * Where each text goes is thus known beforehand, and the processor need not wait for one to write the next. */
+static __attribute__((noinline)) size_t put_alike(char *p, const struct num_lead *leads, const double *v, size_t n, uint8_t lead_bytes,
+                                                  size_t digits)
 {
-    if (!(v >= 1 && v < 1e15 && v == (double)(int64_t)v))
-        return put_any_plain(p, v);
-    const uint64_t count = (uint64_t)(int64_t)v;
-    return count < EIGHT_DIGITS ? put_short(p, count) : num_put_u64(p, count);
+    static const uint32_t bounds[] = { 1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, EIGHT_DIGITS };
+    const uint64_t low = f64_bits(0x1p52) + bounds[digits - 1], span = bounds[digits] - bounds[digits - 1];
+    size_t i = 0;
+    for (; i < n; i++, p += lead_bytes + digits) {
+        const double shifted = v[i] + 0x1p52; /* rounds to a whole number, which is then its low bits */
+        if (f64_bits(shifted) - low >= span || shifted - 0x1p52 != v[i] || leads[i].n != lead_bytes)
+            break;
+        memcpy(p, leads[i].p, 16);
+        put_be64(p + lead_bytes, digits_of((uint32_t)f64_bits(shifted)) << (64 - 8 * digits) | ZEROS);
+    }
+    return i;
+}
+
+/* Goes on while values are positive and have no exponent; returns how many did. For the same reason all digits are made first. */
+static size_t put_fractions(char **at, const struct num_lead *leads, const double *v, size_t n)
+{
+    struct shortest s[16];
+    char *p = *at;
+    size_t count = 0;
+    for (; count < n && count < ARRAY_LEN(s) && v[count] >= 1e-6 && v[count] < 1e21; count++)
+        shortest_of(v[count], &s[count]);
+    for (size_t i = 0; i < count; i++) {
+        memcpy(p, &leads[i], sizeof *leads);
+        p = put_f(p + leads[i].n, &s[i]);
+    }
+    *at = p;
+    return count;
+}
+
+char *num_put_row(char *p, const struct num_lead *leads, const double *v, size_t n)
+{
+    for (size_t i = 0; i < n;) {
+        const uint8_t lead_bytes = leads[i].n;
+        const double value = v[i];
+        memcpy(p, &leads[i++], sizeof *leads);
+        char *text = p + lead_bytes;
+        p = num_put_plain(text, value);
+        const size_t digits = (size_t)(p - text);
+        if (!is_count(fabs(value))) {
+            i += put_fractions(&p, leads + i, v + i, n - i);
+        } else if (lead_bytes <= 16 && digits <= 8) {
+            const size_t alike = put_alike(p, leads + i, v + i, n - i, lead_bytes, digits);
+            p += alike * (lead_bytes + digits);
+            i += alike;
+        }
+    }
+    return p;
 }
 
 void num_write_json_f64(struct buf *b, double v)

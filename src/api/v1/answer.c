@@ -7,6 +7,7 @@
 #include "json/writer.h"
 
 #define PIECE_BYTES 32768
+#define ROW_POINTS  128
 #define NOTES_SHOWN 10
 
 /* ---- errors and small answers ---- */
@@ -130,11 +131,6 @@ void v1_write_time(struct buf *out, int64_t ms)
 
 static const struct str truncated_text = STR_INIT("results truncated due to limit");
 
-/* `,[1700000000,"`: a point up to its value. */
-struct step_text {
-    char p[TIME_TEXT_MAX + 4];
-    uint8_t n;
-};
 struct result_body {
     struct arena *arena; /* of the request */
     struct promql_result *r;
@@ -142,7 +138,7 @@ struct result_body {
     size_t n, series, point; /* next to write */
     bool histograms;         /* of the series at hand */
     const int64_t *times;    /* most series of a range have all its steps: their texts are made once */
-    struct step_text *texts; /* of times */
+    struct num_lead *leads;  /* of times */
     struct str stats;        /* text of the stats member, in the request's arena; empty: none */
     struct str extra;        /* warning about the stats parameter */
 };
@@ -154,14 +150,15 @@ static void write_labels(struct buf *out, struct labels ls)
     labels_write_json(&w, ls);
 }
 
-static void write_float(struct buf *out, int64_t t, double v)
+/* A point up to the end of its value. */
+static void open_float(struct buf *out, int64_t t, double v)
 {
     buf_byte(out, '[');
     v1_write_time(out, t);
     buf_c(out, ",\"");
     promql_write_value(out, v);
-    buf_c(out, "\"]");
 }
+
 static void write_histogram(struct buf *out, int64_t t, const struct float_histogram *h)
 {
     buf_byte(out, '[');
@@ -177,7 +174,8 @@ static void write_element(struct buf *out, const struct promql_series *s)
     write_labels(out, s->labels);
     if (s->n) {
         buf_c(out, ",\"value\":");
-        write_float(out, s->t[0], s->v[0]);
+        open_float(out, s->t[0], s->v[0]);
+        buf_c(out, "\"]");
     } else {
         buf_c(out, ",\"histogram\":");
         write_histogram(out, s->ht[0], s->h[0]);
@@ -185,54 +183,41 @@ static void write_element(struct buf *out, const struct promql_series *s)
     buf_byte(out, '}');
 }
 
-static char *put_point_start(char *p, int64_t t)
+/* `"],[1700000000,"`: from one value to the next. */
+static void make_leads(struct num_lead *leads, const int64_t *t, size_t n)
 {
-    *p++ = ',';
-    *p++ = '[';
-    p = put_time(p, t);
-    *p++ = ',';
-    *p++ = '"';
-    return p;
-}
-#define POINT_TEXT_MAX (sizeof((struct step_text *)0)->p + NUM_PLAIN_MAX + 2)
-
-/* Series that share their array of times (those without gaps) share its texts. */
-static const struct step_text *texts_of(struct result_body *b, const struct promql_series *s)
-{
-    if (b->texts && b->times == s->t)
-        return b->texts;
-    if (b->texts || b->n < 2 || b->r->series[0].t != b->r->series[1].t)
-        return NULL;
-    b->times = s->t;
-    b->texts = arena_alloc_array(b->arena, s->n, sizeof *b->texts);
-    for (size_t i = 0; i < s->n; i++)
-        b->texts[i].n = (uint8_t)(put_point_start(b->texts[i].p, s->t[i]) - b->texts[i].p);
-    return b->texts;
+    _Static_assert(sizeof "\"],[,\"" + TIME_TEXT_MAX <= sizeof leads->p, "a lead holds any time");
+    for (size_t i = 0; i < n; i++) {
+        char *p = put_time(mempcpy(leads[i].p, "\"],[", 4), t[i]);
+        leads[i].n = (uint8_t)((char *)mempcpy(p, ",\"", 2) - leads[i].p);
+    }
 }
 
-/* Floats from b->point on until the piece is full; without the comma before the first. */
+/* Series that share their array of times (those without gaps) share its leads. NULL: s is none of them. */
+static const struct num_lead *shared_leads(struct result_body *b, const struct promql_series *s)
+{
+    if (!b->leads && b->n >= 2 && b->r->series[0].t == b->r->series[1].t) {
+        b->times = s->t;
+        b->leads = arena_alloc_array(b->arena, s->n, sizeof *b->leads);
+        make_leads(b->leads, s->t, s->n);
+    }
+    return b->times == s->t ? b->leads : NULL;
+}
+
+/* Floats from b->point on until the piece is full; the last one is left open. */
 static void write_floats(struct result_body *b, const struct promql_series *s, struct buf *out)
 {
-    const struct step_text *texts = texts_of(b, s);
+    const struct num_lead *shared = shared_leads(b, s);
+    struct num_lead own[ROW_POINTS];
     while (b->point < s->n && out->n < PIECE_BYTES) {
-        size_t until = b->point + (PIECE_BYTES - out->n) / POINT_TEXT_MAX + 1;
-        until = until < s->n ? until : s->n;
-        buf_reserve(out, (until - b->point) * POINT_TEXT_MAX);
-        char *p = out->p + out->n;
-        for (size_t i = b->point; i < until; i++) {
-            if (texts) {
-                memcpy(p, texts[i].p, sizeof texts->p);
-                p += texts[i].n;
-            } else {
-                p = put_point_start(p, s->t[i]);
-            }
-            p = num_put_plain(p, s->v[i]);
-            *p++ = '"';
-            *p++ = ']';
-        }
-        b->point = until;
-        *p = 0;
-        out->n = (size_t)(p - out->p);
+        const size_t n = s->n - b->point < ROW_POINTS ? s->n - b->point : ROW_POINTS;
+        if (!shared)
+            make_leads(own, s->t + b->point, n);
+        buf_reserve(out, n * NUM_LED_MAX);
+        char *end = num_put_row(out->p + out->n, shared ? shared + b->point : own, s->v + b->point, n);
+        *end = 0;
+        out->n = (size_t)(end - out->p);
+        b->point += n;
     }
 }
 
@@ -245,7 +230,7 @@ static bool write_series(struct result_body *b, const struct promql_series *s, s
         write_labels(out, s->labels);
         if (s->n) {
             buf_c(out, ",\"values\":[");
-            write_float(out, s->t[0], s->v[0]);
+            open_float(out, s->t[0], s->v[0]);
             b->point = 1;
         }
     }
@@ -254,7 +239,7 @@ static bool write_series(struct result_body *b, const struct promql_series *s, s
         if (b->point < s->n)
             return false;
         if (s->n)
-            buf_byte(out, ']');
+            buf_c(out, "\"]]");
         b->histograms = true;
         b->point = 0;
     }

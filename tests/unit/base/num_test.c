@@ -121,6 +121,34 @@ static void plain_is_f_in_the_middle_and_e_outside(void **state)
     }
 }
 
+/* Values drift as samples do, over the bounds of a length too, with now and then one of another kind. */
+static void a_row_is_its_values_one_by_one(void **state)
+{
+    (void)state;
+    static const double odd[] = { 0, -0.0, -7, -0.25, 0.5, 1e-6, 9e-7, 1e15, 1e20, 1e21, 0x1p52, -0x1p52, 1e8, NAN, INFINITY, -INFINITY };
+    static const double steps[] = { 1, 1, -1, 3, 1000, 0.5, 0.001, 1e-9 };
+    enum { N = 50 };
+    struct rng rng;
+    rng_seed(&rng, 13);
+    for (int round = 0; round < 3000; round++) {
+        struct num_lead leads[N];
+        struct buf want = { 0 };
+        double v[N], step = steps[rng_below(&rng, ARRAY_LEN(steps))], at = pow(10, (double)rng_below(&rng, 22)) - 20 * step;
+        uint8_t lead_bytes = (uint8_t)(14 + rng_below(&rng, 4));
+        for (size_t i = 0; i < N; i++, at += step) {
+            char text[NUM_PLAIN_MAX];
+            v[i] = rng_below(&rng, 16) ? at : odd[rng_below(&rng, ARRAY_LEN(odd))];
+            memset(leads[i].p, 'a' + (int)(i % 26), sizeof leads->p);
+            leads[i].n = rng_below(&rng, 16) ? lead_bytes : (uint8_t)rng_below(&rng, sizeof leads->p + 1);
+            buf_append(&want, leads[i].p, leads[i].n);
+            buf_append(&want, text, (size_t)(num_put_plain(text, v[i]) - text));
+        }
+        char got[N * NUM_LED_MAX];
+        assert_true(str_eq(str_of(got, (size_t)(num_put_row(got, leads, v, N) - got)), buf_view(&want)));
+        buf_deinit(&want);
+    }
+}
+
 /* What is written reads back as the same bits, and no shorter text does. */
 static void shortest_is_exact_and_shortest(void **state)
 {
@@ -281,6 +309,7 @@ int main(void)
         cmocka_unit_test(given_precisions_round_half_to_even),
         cmocka_unit_test(json_floats_change_form_where_gos_encoder_does),
         cmocka_unit_test(plain_is_f_in_the_middle_and_e_outside),
+        cmocka_unit_test(a_row_is_its_values_one_by_one),
         cmocka_unit_test(shortest_is_exact_and_shortest),
         cmocka_unit_test(floats_parse_to_the_nearest_double),
         cmocka_unit_test(what_is_no_float_is_refused),
