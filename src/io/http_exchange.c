@@ -375,34 +375,40 @@ bool http_exchange_gone(struct http_exchange *pub)
 
 /* ---- Answering ---- */
 
-/* libmicrohttpd sends chunks of half a connection's memory: the kernel is to make full segments of them. */
+/* libmicrohttpd sends chunks no larger than a connection's memory: the kernel is to make full segments of them. */
 static void cork(const struct exchange *x, int on)
 {
     setsockopt(x->conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
 }
 
-/* The next bytes of a pulled body into libmicrohttpd's buffer. */
+static size_t take_of_piece(struct exchange *x, char *out, size_t max)
+{
+    const struct str next = str_sub(buf_view(&x->piece), x->piece_at, max);
+    memcpy(out, next.p, next.n);
+    x->piece_at += next.n;
+    return next.n;
+}
+
+/* The next bytes of a pulled body into libmicrohttpd's buffer. The rest of a piece goes with the start of the next, not in a
+ * write of its own; but only one is made in a turn. */
 static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
     if (pos == 0)
         cork(x, true);
-    for (int empty = 0; x->piece_at == x->piece.n; empty++) {
-        if (x->piece_last) {
-            cork(x, false);
-            return MHD_CONTENT_READER_END_OF_STREAM;
-        }
+    size_t n = take_of_piece(x, out, max);
+    for (int pulls = 0; !x->piece_last && (n == 0 || (n < max && pos > 0 && pulls == 0)); pulls++) {
         buf_reset(&x->piece);
         x->piece_at = 0;
-        if (empty == EMPTY_PULLS_MAX || !x->pub.response.pull(x->pub.response.pull_arg, &x->piece, &x->piece_last))
+        if (pulls == EMPTY_PULLS_MAX || !x->pub.response.pull(x->pub.response.pull_arg, &x->piece, &x->piece_last))
             return MHD_CONTENT_READER_END_WITH_ERROR;
+        n += take_of_piece(x, out + n, max - n);
+    }
+    if (n == 0) {
+        cork(x, false);
+        return MHD_CONTENT_READER_END_OF_STREAM;
     }
     set_phase(x->conn, CONN_WRITING);
-    size_t n = x->piece.n - x->piece_at;
-    if (n > max)
-        n = max;
-    memcpy(out, x->piece.p + x->piece_at, n);
-    x->piece_at += n;
     return (ssize_t)n;
 }
 
