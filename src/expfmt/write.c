@@ -25,16 +25,16 @@ struct writer {
 
 static void write_escaped(struct buf *b, struct str s, bool quotes)
 {
+    size_t from = 0;
     for (size_t i = 0; i < s.n; i++) {
-        char c = s.p[i];
-        if (c == '\n') {
-            buf_c(b, "\\n");
-            continue;
+        const char c = s.p[i];
+        if (c == '\n' || c == '\\' || (quotes && c == '"')) {
+            buf_str(b, str_sub(s, from, i - from));
+            buf_append(b, (const char[]){ '\\', c == '\n' ? 'n' : c }, 2);
+            from = i + 1;
         }
-        if (c == '\\' || (quotes && c == '"'))
-            buf_byte(b, '\\');
-        buf_byte(b, c);
     }
+    buf_str(b, str_from(s, from));
 }
 
 static void write_float(struct buf *b, double v)
