@@ -10,7 +10,9 @@
 
 struct out_batch *out_batch_new(void)
 {
-    return MEM_NEW(struct out_batch);
+    struct out_batch *b = MEM_NEW(struct out_batch);
+    out_batch_reset(b);
+    return b;
 }
 
 void out_batch_free(struct out_batch *b)
@@ -88,6 +90,8 @@ void out_batch_reset(struct out_batch *b)
 {
     b->n = b->samples = b->histograms = 0;
     b->repeats = false;
+    b->highest = INT64_MIN;
+    b->lowest = INT64_MAX;
     if (b->bytes.capacity > KEEP_BYTES)
         buf_deinit(&b->bytes);
     buf_reset(&b->bytes);

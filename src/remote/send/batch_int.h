@@ -20,7 +20,7 @@ struct out_item {
     } u;
     uint32_t next; /* of the same series, + 1; while a message is written */
     uint8_t kind;
-    bool leads;    /* the first of its series in the message */
+    bool follows;  /* not the first of its series in the message, or left out of it */
 };
 
 /* An item among all that a far end is fed with: the record of the log and its number in it. */
@@ -40,7 +40,8 @@ struct out_batch {
     size_t n, capacity;
     size_t samples, histograms; /* samples: floats and histograms */
     uint32_t number;            /* among those of its far end */
-    bool repeats;               /* a series has more than one item */
+    bool repeats;               /* a series has more than one item, or they were chained all the same */
+    int64_t highest, lowest;    /* of the items' times */
     struct buf bytes;
     struct item_place first, end; /* of what is in it, and behind it */
     mono_ms opened;
@@ -57,6 +58,8 @@ static inline struct out_item *out_batch_add(struct out_batch *b, struct out_ser
     b->histograms += kind == OUT_HISTOGRAM;
     b->repeats |= s->batch == b->number;
     s->batch = b->number;
+    b->highest = t > b->highest ? t : b->highest;
+    b->lowest = t < b->lowest ? t : b->lowest;
     b->v[b->n] = (struct out_item){ .series = s, .t = t, .kind = (uint8_t)kind };
     return &b->v[b->n++];
 }
@@ -64,7 +67,7 @@ static inline void out_batch_float(struct out_batch *b, struct out_series *s, in
 {
     out_batch_add(b, s, t, OUT_FLOAT)->u.v = v;
 }
-/* As many of the n samples as are at t and of series that the table has, with no exemplar waiting; returns how many. */
+/* As many of the n samples as are at t, the time of the last item, and of series that the table has, with no exemplar waiting; returns how many. */
 size_t out_batch_floats(struct out_batch *b, struct series_table *series, const struct tail_sample *v, size_t n, int64_t t);
 void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, const struct int_histogram *h,
                          const struct float_histogram *fh);

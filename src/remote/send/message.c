@@ -37,12 +37,13 @@ void message_writer_deinit(struct message_writer *w)
 static void chain(const struct message_request *q, struct message_result *r)
 {
     struct out_item *v = q->batch->v;
+    q->batch->repeats = true;
     *r = (struct message_result){ .highest = INT64_MIN, .lowest = INT64_MAX };
     for (size_t i = 0; i < q->batch->n; i++) {
         struct out_item *one = &v[i];
         struct out_series *s = one->series;
         one->next = 0;
-        one->leads = false;
+        one->follows = true;
         if (one->kind == OUT_EXEMPLAR ? s->item == 0 : one->t < q->oldest) { /* an exemplar goes with its sample */
             r->too_old.of[one->kind]++;
             continue;
@@ -55,27 +56,10 @@ static void chain(const struct message_request *q, struct message_result *r)
         if (s->item && (one->kind == OUT_EXEMPLAR || (one->kind == OUT_FLOAT) == s->item_is_float))
             v[s->item - 1].next = (uint32_t)i + 1;
         else
-            one->leads = true;
+            one->follows = false;
         s->item_is_float = one->kind == OUT_EXEMPLAR ? s->item_is_float : one->kind == OUT_FLOAT;
         s->item = (uint32_t)i + 1;
     }
-}
-
-/* What chain() comes to for most batches, without a look at the series. False: this is none of them. */
-static bool chain_singles(const struct message_request *q, struct message_result *r)
-{
-    const struct out_batch *b = q->batch;
-    int64_t highest = INT64_MIN, lowest = INT64_MAX;
-    if (b->repeats || b->n == 0)
-        return false;
-    for (struct out_item *one = b->v, *end = one + b->n; one < end; one++) {
-        highest = one->t > highest ? one->t : highest;
-        lowest = one->t < lowest ? one->t : lowest;
-        one->leads = true;
-    }
-    *r = (struct message_result){ .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
-                                  .highest = highest, .lowest = lowest };
-    return lowest >= q->oldest;
 }
 
 static const struct out_item *next_of(const struct out_batch *b, const struct out_item *i)
@@ -153,8 +137,12 @@ static inline struct written_label *written(struct message_writer *w, sym label)
 
 static void begin(struct message_writer *w, const struct message_request *q, struct message_result *r)
 {
-    if (!chain_singles(q, r))
+    const struct out_batch *b = q->batch;
+    if (b->repeats || b->lowest < q->oldest)
         chain(q, r);
+    else /* as most are: each item is a chain */
+        *r = (struct message_result){ .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
+                                      .highest = b->highest, .lowest = b->lowest };
     buf_reset(&w->plain);
     if (++w->stamp == 0) { /* old stamps would be taken for new ones */
         w->of_label_count = 0;
@@ -388,7 +376,7 @@ void message_write_v1(struct message_writer *w, const struct message_request *q,
     for (size_t i = 0; i < b->n; i++) {
         if (i + AHEAD < b->n)
             __builtin_prefetch(b->v[i + AHEAD].series->labels);
-        if (b->v[i].leads)
+        if (!b->v[i].follows)
             pack_series(w, &m, b, &b->v[i], &time, out);
     }
     packer_close(&m.k);
@@ -488,7 +476,7 @@ void message_write_v2(struct message_writer *w, const struct message_request *q,
     w->symbols_count = 0;
     (void)symbol(w, STR_EMPTY); /* number 0, as the format has it */
     for (size_t i = 0; i < q->batch->n; i++)
-        if (q->batch->v[i].leads)
+        if (!q->batch->v[i].follows)
             write_series_v2(w, q, &q->batch->v[i], &time);
     buf_str(&w->plain, buf_view(&w->series));
     finish(w, out);
