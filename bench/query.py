@@ -187,10 +187,10 @@ def measure(peers, rounds):
     return out
 
 
-def encoding(peer):
+def encoding(peer, query):
     """GB a CPU second: what a whole answer costs more than the same query with all but one series left out of it."""
-    path = path_of(("6h/60s", REQUESTS))
-    pairs = [(once(peer, path), once(peer, path + "&limit=1")) for _ in range(9)]
+    path = path_of(("6h/60s", query))
+    pairs = [(once(peer, path), once(peer, path + "&limit=1")) for _ in range(49)]
     more = statistics.median(whole[1] - cut[1] for whole, cut in pairs)
     return (pairs[0][0][2] - pairs[0][1][2]) / 1e6 / more if more > 0 else 0  # an older peer has no limit
 
@@ -210,7 +210,9 @@ def run(opt):
         for what, k in (("all of them", 0), ("CPU of all of them", 1)):
             rows.append((what, sum(p[k] for p, _ in found), sum(o[k] for _, o in found), "ms", False, "8x"))
         rows.append(("peak memory", peers[0].memory()[2], peers[1].memory()[2], "MiB", False, "4x"))
-        rows.append(("a large answer encoded and sent, a CPU second", *map(encoding, peers), "GB", True, "1 GB"))
+        for what, query, target in ("a large answer encoded and sent, a CPU second", REQUESTS, "1 GB"), \
+                                   ("the same of rates, with 17 digits each", f"rate({REQUESTS}[5m])", "1x"):
+            rows.append((what, *(encoding(p, query) for p in peers), "GB", True, target))
         show(f"{count} series, {HOURS} h at {STEP} s", rows)
         for p in peers:
             p.stop()

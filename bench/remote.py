@@ -2,6 +2,7 @@
 targets, once for itself, and once also for a third server; what that costs more is what sending costs. CPU is that of the whole server."""
 import os
 import re
+import statistics
 import subprocess
 import time
 
@@ -39,7 +40,7 @@ def sending(binary, name, opt, tocsin, targets, series):
     for exporter in exporters:
         exporter.wait(5 * targets * series)
     before = [(peer.cpu(), exporter.served()) for peer, exporter in pairs]
-    time.sleep(10 if opt.quick else 60)
+    time.sleep(10 if opt.quick else 30)
     alone, both = ((peer.cpu() - cpu) / (exporter.served() - served) * 1e6 for (peer, exporter), (cpu, served) in zip(pairs, before))
     for process in (*pairs[0], *pairs[1], sink):
         process.stop()
@@ -68,7 +69,8 @@ def run(opt):
     peers = ((opt.prometheus, "prometheus"), (tocsin, "tocsin"))
     series, targets, held = (20_000, 20, 100_000) if opt.quick else (200_000, 50, 1_000_000)
     got = [receiving(binary, name, program, series, 30) for binary, name in peers]
-    sent = [sending(binary, name, opt, tocsin, targets, 1000) for binary, name in peers]
+    rounds = [[sending(binary, name, opt, tocsin, targets, 1000) for binary, name in peers] for _ in range(1 if opt.quick else 3)]
+    sent = [statistics.mean(of_one) for of_one in zip(*rounds)]
     memory = [resident(binary, name, opt, tocsin, held) for binary, name in peers]
     show(f"Remote write beside Prometheus: {series:,} series received, {targets * 1000:,} samples a second sent",
          [("receiving, CPU s a million samples", got[0], got[1], "s", False, "12x"),

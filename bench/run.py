@@ -40,7 +40,7 @@ def write_page(opt, tables):
     text += f"## Figures\n\n{version(opt.alertmanager)}, {version(opt.prometheus)}; {machine()}.\n"
     for title, rows in tables:
         text += f"\n### {title}\n\n| | peer | tocsin | ratio |\n|---|---:|---:|---:|\n"
-        for what, peer, own, unit, more, _ in rows[-5:] if len(rows) > ROWS_MAX else rows:  # sums come last
+        for what, peer, own, unit, more, _ in rows[-6:] if len(rows) > ROWS_MAX else rows:  # sums come last
             if peer and own:
                 text += f"| {what} | {number(peer)} {unit} | {number(own)} {unit} | {harness.ratio(peer, own, more):.1f}x |\n"
     with open(PAGE, "w", encoding="utf-8") as f:
