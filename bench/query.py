@@ -190,7 +190,9 @@ def measure(peers, rounds):
 def encoding(peer, query):
     """GB a CPU second: what a whole answer costs more than the same query with all but one series left out of it."""
     path = path_of(("6h/60s", query))
-    pairs = [(once(peer, path), once(peer, path + "&limit=1")) for _ in range(49)]
+    pairs, until = [], time.monotonic() + 5
+    while len(pairs) < 5 or time.monotonic() < until:
+        pairs.append((once(peer, path), once(peer, path + "&limit=1")))
     more = statistics.median(whole[1] - cut[1] for whole, cut in pairs)
     return (pairs[0][0][2] - pairs[0][1][2]) / 1e6 / more if more > 0 else 0  # an older peer has no limit
 
