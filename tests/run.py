@@ -195,14 +195,14 @@ def e2e_tests():
 
 def tier_e2e(totals, opt):
     """Python tests in tests/e2e: each is given the folder of a build. `# build: release` in its head asks for release,
-    where a deadline is judged; the default is dev (ASan), where behaviour is. `# long` runs only with --long;
+    where a deadline is judged; the default is dev (ASan), where behaviour is; `# build: tsan` looks for races. `# long` runs only with --long;
     `# peers` marks those that share Debian's peers' ports and run alone."""
     dev, release = build("dev"), build_release()
     programs = []
     for name, path, head in e2e_tests():
         if not wanted(name, opt.names) or ("# long" in head and not opt.long):
             continue
-        binaries = release if "# build: release" in head else dev
+        binaries = release if "# build: release" in head else build("tsan", "tocsin") if "# build: tsan" in head else dev
         programs.append((name, [sys.executable, path, "--bin", binaries] + (["--long"] if opt.long else [])))
     run_all(totals, programs, 3600 if opt.long else 600, JOBS, alone_again=True)
 

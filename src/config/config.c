@@ -464,7 +464,7 @@ void config_dump(const struct config *c, struct buf *out)
 
 void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention, struct buf *out)
 {
-    struct config shown = *c;
+    struct config shown = { .global = c->global, .tracing = c->tracing, .prometheus = c->prometheus }; /* not refs, which others count */
     struct tsdb_config tsdb = { .out_of_order_time_window_ms = 0 };
     struct tsdb_retention_config of_flags = *retention;
     if (c->prometheus.storage.tsdb)

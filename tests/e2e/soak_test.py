@@ -72,14 +72,14 @@ class World(http.server.BaseHTTPRequestHandler):
         self.reply("text/plain", "")
 
 
-def cluster(folder):
+def cluster(folder, config=CONFIG, flags=FLAGS):
     http.server.ThreadingHTTPServer.request_queue_size = 1024
     world = http.server.ThreadingHTTPServer(("127.0.0.1", 0), World)
     threading.Thread(target=world.serve_forever, daemon=True).start()
     web, mesh = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
-    return [Server(CONFIG.format(index=i, folder=folder, world=world.server_port, next=web[(i + 1) % 3]), port=web[i], cluster=mesh[i],
+    return [Server(config.format(index=i, folder=folder, world=world.server_port, next=web[(i + 1) % 3]), port=web[i], cluster=mesh[i],
                    extra=[f"--storage.tsdb.path={scratch()}", f"--grpc-address=127.0.0.1:{free_port()}",
-                          *[f"--cluster.peer={peer}" for peer in mesh], *FLAGS]) for i in range(3)]
+                          *[f"--cluster.peer={peer}" for peer in mesh], *flags]) for i in range(3)]
 
 
 def one_turn(replicas, n):
