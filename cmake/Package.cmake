@@ -1,7 +1,7 @@
 # What `cmake --install` and CPack lay out: the programs, their pages and completions, the unit, the default configuration.
 include(GNUInstallDirs)
 
-# For images: the C++ runtime is a tenth of one, and only RE2 and snappy use it.
+# For images: the C++ runtime is a tenth of one, and only RE2, snappy and std::from_chars use it.
 option(TOCSIN_STATIC_CXX "Link RE2, snappy and the C++ runtime statically" OFF)
 if(TOCSIN_STATIC_CXX)
   find_library(RE2_ARCHIVE libre2.a REQUIRED)
