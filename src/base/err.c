@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 /* Drops the bytes of a rune that vsnprintf cut in half at the end of a full text. */
 static void trim_cut_rune(char *text, size_t n)
@@ -79,79 +80,6 @@ bool err_wrap(struct err *err, const char *fmt, ...)
     return false;
 }
 
-static const struct {
-    int errnum;
-    const char *text;
-} errno_texts[] = {
-    { E2BIG, "argument list too long" },
-    { EACCES, "permission denied" },
-    { EADDRINUSE, "address already in use" },
-    { EADDRNOTAVAIL, "cannot assign requested address" },
-    { EAFNOSUPPORT, "address family not supported by protocol" },
-    { EAGAIN, "resource temporarily unavailable" },
-    { EALREADY, "operation already in progress" },
-    { EBADF, "bad file descriptor" },
-    { EBUSY, "device or resource busy" },
-    { ECANCELED, "operation canceled" },
-    { ECONNABORTED, "software caused connection abort" },
-    { ECONNREFUSED, "connection refused" },
-    { ECONNRESET, "connection reset by peer" },
-    { EDESTADDRREQ, "destination address required" },
-    { EDOM, "numerical argument out of domain" },
-    { EDQUOT, "disk quota exceeded" },
-    { EEXIST, "file exists" },
-    { EFAULT, "bad address" },
-    { EFBIG, "file too large" },
-    { EHOSTUNREACH, "no route to host" },
-    { EINPROGRESS, "operation now in progress" },
-    { EINTR, "interrupted system call" },
-    { EINVAL, "invalid argument" },
-    { EIO, "input/output error" },
-    { EISCONN, "transport endpoint is already connected" },
-    { EISDIR, "is a directory" },
-    { ELOOP, "too many levels of symbolic links" },
-    { EMFILE, "too many open files" },
-    { EMLINK, "too many links" },
-    { EMSGSIZE, "message too long" },
-    { ENAMETOOLONG, "file name too long" },
-    { ENETDOWN, "network is down" },
-    { ENETUNREACH, "network is unreachable" },
-    { ENFILE, "too many open files in system" },
-    { ENOBUFS, "no buffer space available" },
-    { ENODEV, "no such device" },
-    { ENOENT, "no such file or directory" },
-    { ENOLCK, "no locks available" },
-    { ENOMEM, "cannot allocate memory" },
-    { ENOSPC, "no space left on device" },
-    { ENOSYS, "function not implemented" },
-    { ENOTCONN, "transport endpoint is not connected" },
-    { ENOTDIR, "not a directory" },
-    { ENOTEMPTY, "directory not empty" },
-    { ENOTSOCK, "socket operation on non-socket" },
-    { ENOTSUP, "operation not supported" },
-    { ENXIO, "no such device or address" },
-    { EPERM, "operation not permitted" },
-    { EPIPE, "broken pipe" },
-    { EPROTO, "protocol error" },
-    { EPROTONOSUPPORT, "protocol not supported" },
-    { ERANGE, "numerical result out of range" },
-    { EROFS, "read-only file system" },
-    { ESPIPE, "illegal seek" },
-    { ESRCH, "no such process" },
-    { ESTALE, "stale NFS file handle" },
-    { ETIMEDOUT, "connection timed out" },
-    { ETXTBSY, "text file busy" },
-    { EXDEV, "invalid cross-device link" },
-};
-
-static const char *errno_text(int errnum)
-{
-    for (size_t i = 0; i < ARRAY_LEN(errno_texts); i++)
-        if (errno_texts[i].errnum == errnum)
-            return errno_texts[i].text;
-    return NULL;
-}
-
 static enum err_code errno_code(int errnum)
 {
     switch (errnum) {
@@ -179,9 +107,9 @@ bool err_errno(struct err *err, int errnum, const char *fmt, ...)
     va_start(ap, fmt);
     format(head, sizeof head, fmt, ap);
     va_end(ap);
-    const char *text = errno_text(errnum);
+    const char *text = strerrordesc_np(errnum); /* Go's texts are libc's, with a small first letter */
     if (text)
-        err_set(err, errno_code(errnum), "%s", text);
+        err_set(err, errno_code(errnum), "%c%s", ascii_lower(text[0]), text + 1);
     else
         err_set(err, errno_code(errnum), "errno %d", errnum);
     if (head[0])
