@@ -5,15 +5,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct rune_range16 {
-    uint16_t first, last;
-};
-struct rune_range32 {
+struct rune_range {
     uint32_t first, last;
 };
-extern const struct rune_range16 unicode_printable16[];
-extern const size_t unicode_printable16_count;
-extern const struct rune_range32 unicode_printable32[];
-extern const size_t unicode_printable32_count;
+
+extern const struct rune_range unicode_printable[];
+extern const size_t unicode_printable_count;
 
 #endif

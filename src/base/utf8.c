@@ -2,6 +2,7 @@
  * valid sequence stands alone as U+FFFD. */
 #include "base/utf8.h"
 
+#include "base/num.h"
 #include "base/unicode_int.h"
 
 static rune invalid(size_t *size)
@@ -163,30 +164,29 @@ struct str utf8_prefix(struct str s, size_t runes)
     return str_of(s.p, at);
 }
 
+struct str utf8_trim(struct str s)
+{
+    size_t size;
+    while (s.n > 0 && rune_is_white_space(utf8_decode(s, &size)))
+        s = str_from(s, size);
+    while (s.n > 0 && rune_is_white_space(utf8_decode_last(s, &size)))
+        s.n -= size;
+    return s;
+}
+
 bool rune_is_printable(rune r)
 {
     if (r < 0x7F)
         return r >= 0x20;
-    if (r <= 0xFFFF) {
-        size_t lo = 0, hi = unicode_printable16_count;
-        while (lo < hi) {
-            size_t mid = lo + (hi - lo) / 2;
-            if (r > unicode_printable16[mid].last)
-                lo = mid + 1;
-            else
-                hi = mid;
-        }
-        return lo < unicode_printable16_count && r >= unicode_printable16[lo].first;
-    }
-    size_t lo = 0, hi = unicode_printable32_count;
+    size_t lo = 0, hi = unicode_printable_count;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        if (r > unicode_printable32[mid].last)
+        if (r > unicode_printable[mid].last)
             lo = mid + 1;
         else
             hi = mid;
     }
-    return lo < unicode_printable32_count && r >= unicode_printable32[lo].first;
+    return lo < unicode_printable_count && r >= unicode_printable[lo].first;
 }
 
 bool rune_is_white_space(rune r)
@@ -199,6 +199,8 @@ bool rune_is_white_space(rune r)
 
 /* Go's quoting */
 
+static const struct str escape_letters = STR_INIT("abfnrtv\\"), escaped_bytes = STR_INIT("\a\b\f\n\r\t\v\\");
+
 static void hex_escape(struct buf *b, char kind, uint32_t v, int digits)
 {
     static const char hex[] = "0123456789abcdef";
@@ -208,33 +210,24 @@ static void hex_escape(struct buf *b, char kind, uint32_t v, int digits)
     buf_append(b, out, 2 + (size_t)digits);
 }
 
-static char short_escape(rune r)
+/* The first character of s as it is written between two `quote`s; returns its size. */
+static size_t quote_char(struct buf *b, struct str s, char quote)
 {
-    switch (r) {
-    case '\a': return 'a';
-    case '\b': return 'b';
-    case '\f': return 'f';
-    case '\n': return 'n';
-    case '\r': return 'r';
-    case '\t': return 't';
-    case '\v': return 'v';
-    default: return 0;
-    }
-}
-
-static void quote_rune(struct buf *b, rune r)
-{
-    char escape = short_escape(r);
-    if (escape) {
+    size_t size, letter = str_find_byte(escaped_bytes, s.p[0]);
+    rune r = utf8_decode(s, &size);
+    if (letter != STR_NPOS || s.p[0] == quote) {
         buf_byte(b, '\\');
-        buf_byte(b, escape);
-    } else if (r < 0x20 || r == 0x7F) {
-        hex_escape(b, 'x', r, 2);
+        buf_byte(b, letter != STR_NPOS ? escape_letters.p[letter] : quote);
+    } else if (r < 0x20 || r == 0x7F || (r == RUNE_ERROR && size == 1)) {
+        hex_escape(b, 'x', (uint8_t)s.p[0], 2);
+    } else if (rune_is_printable(r)) {
+        buf_append(b, s.p, size);
     } else if (r < 0x10000) {
         hex_escape(b, 'u', r, 4);
     } else {
         hex_escape(b, 'U', r, 8);
     }
+    return size;
 }
 
 static bool is_plain(char c)
@@ -252,96 +245,65 @@ void go_quote(struct buf *b, struct str s)
             at++;
         if (at > from)
             buf_append(b, s.p + from, at - from);
-        if (at == s.n)
-            break;
-        size_t size;
-        rune r = utf8_decode(str_from(s, at), &size);
-        if (r == RUNE_ERROR && size == 1) {
-            hex_escape(b, 'x', (uint8_t)s.p[at], 2);
-        } else if (r == '"' || r == '\\') {
-            buf_byte(b, '\\');
-            buf_byte(b, (char)r);
-        } else if (rune_is_printable(r)) {
-            buf_append(b, s.p + at, size);
-        } else {
-            quote_rune(b, r);
-        }
-        at += size;
+        if (at < s.n)
+            at += quote_char(b, str_from(s, at), '"');
     }
     buf_byte(b, '"');
 }
 
-static bool hex_value(struct str s, size_t at, size_t digits, uint32_t *v)
+void go_quote_rune(struct buf *b, struct str one)
 {
-    if (s.n - at < digits)
+    buf_byte(b, '\'');
+    quote_char(b, one, '\'');
+    buf_byte(b, '\'');
+}
+
+struct go_quoted go_quoted(struct str s)
+{
+    struct go_quoted q = { 0 };
+    struct buf b = { 0 };
+    go_quote(&b, str_sub(s, 0, sizeof q.text));
+    memcpy(q.text, b.p, b.n < sizeof q.text ? b.n : sizeof q.text - 1);
+    buf_deinit(&b);
+    return q;
+}
+
+/* What follows a backslash, off *s. */
+static bool unescape(struct buf *b, struct str *s, char quote)
+{
+    if (s->n == 0)
         return false;
-    *v = 0;
-    for (size_t i = 0; i < digits; i++) {
-        int x = ascii_xdigit_value(s.p[at + i]);
-        if (x < 0)
-            return false;
-        *v = *v << 4 | (uint32_t)x;
+    char c = s->p[0];
+    size_t letter = str_find_byte(escape_letters, c);
+    if (letter != STR_NPOS || c == quote) {
+        buf_byte(b, letter != STR_NPOS ? escaped_bytes.p[letter] : quote);
+        *s = str_from(*s, 1);
+        return true;
     }
+    bool is_rune = c == 'u' || c == 'U', is_hex = is_rune || c == 'x';
+    size_t count = c == 'U' ? 8 : c == 'u' ? 4 : c == 'x' ? 2 : 3;
+    struct str digits = str_sub(*s, is_hex, count);
+    uint64_t v;
+    if (digits.n < count || !num_parse_u64(digits, is_hex ? 16 : 8, &v) || v > (is_rune ? 0x10FFFFu : 0xFFu) ||
+        (v >= 0xD800 && v <= 0xDFFF))
+        return false;
+    if (is_rune)
+        utf8_append(b, (rune)v);
+    else
+        buf_byte(b, (char)v);
+    *s = str_from(*s, is_hex + count);
     return true;
 }
 
-static bool octal_value(struct str s, size_t at, uint32_t *v)
+bool go_unquote_char(struct buf *b, struct str *s, char quote)
 {
-    if (s.n - at < 3)
-        return false;
-    *v = 0;
-    for (size_t i = 0; i < 3; i++) {
-        if (s.p[at + i] < '0' || s.p[at + i] > '7')
-            return false;
-        *v = *v << 3 | (uint32_t)(s.p[at + i] - '0');
-    }
-    return *v <= 255;
-}
-
-static char unescape_short(char c)
-{
-    static const char from[] = "abfnrtv\\\"", to[] = "\a\b\f\n\r\t\v\\\"";
-    for (size_t i = 0; from[i]; i++)
-        if (from[i] == c)
-            return to[i];
-    return 0;
-}
-
-/* One escape; *at is past the backslash and moves past the escape. */
-static bool unescape(struct buf *b, struct str s, size_t *at)
-{
-    if (*at >= s.n)
-        return false;
-    char c = s.p[*at];
-    uint32_t v;
-    if (c == 'x') {
-        if (!hex_value(s, *at + 1, 2, &v))
-            return false;
-        buf_byte(b, (char)v);
-        *at += 3;
-        return true;
-    }
-    if (c == 'u' || c == 'U') {
-        size_t digits = c == 'u' ? 4 : 8;
-        if (!hex_value(s, *at + 1, digits, &v) || v > 0x10FFFF || (v >= 0xD800 && v <= 0xDFFF))
-            return false;
-        utf8_append(b, v);
-        *at += 1 + digits;
-        return true;
-    }
-    if (c >= '0' && c <= '7') {
-        if (!octal_value(s, *at, &v))
-            return false;
-        buf_byte(b, (char)v);
-        *at += 3;
-        return true;
-    }
-    char plain = unescape_short(c);
-    if (!plain)
-        return false;
-    buf_byte(b, plain);
-    (*at)++;
-    return true;
+    size_t size;
+    rune r = utf8_decode(*s, &size);
+    *s = str_from(*s, size);
+    if (r == '\\')
+        return unescape(b, s, quote);
+    utf8_append(b, r);
+    return r != (rune)quote && r != '\n';
 }
 
 static bool unquote_raw(struct buf *b, struct str body)
@@ -363,27 +325,8 @@ bool go_unquote(struct buf *b, struct str quoted, bool raw)
         return raw && unquote_raw(b, body);
     if (quoted.p[0] != '"')
         return false;
-    size_t at = 0;
-    while (at < body.n) {
-        size_t from = at;
-        while (at < body.n && is_plain(body.p[at]))
-            at++;
-        if (at > from)
-            buf_append(b, body.p + from, at - from);
-        if (at == body.n)
-            break;
-        char c = body.p[at];
-        if (c == '"' || c == '\n')
+    while (body.n > 0)
+        if (!go_unquote_char(b, &body, '"'))
             return false;
-        if (c == '\\') {
-            at++;
-            if (!unescape(b, body, &at))
-                return false;
-            continue;
-        }
-        size_t size;
-        utf8_append(b, utf8_decode(str_from(body, at), &size));
-        at += size;
-    }
     return true;
 }
