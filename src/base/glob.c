@@ -191,22 +191,6 @@ static bool glob_dir(struct fs *fs, struct str dir, struct str pattern, struct b
     return ok;
 }
 
-static bool glob_at(struct fs *fs, struct str pattern, unsigned depth, struct buf *out, struct err *err);
-
-/* Every directory that `dir` names, then the files in it. */
-static bool glob_dirs(struct fs *fs, struct str dir, struct str file, unsigned depth, struct buf *out,
-                      struct err *err)
-{
-    struct buf dirs = { 0 };
-    bool ok = glob_at(fs, dir, depth + 1, &dirs, err);
-    struct str rest = buf_view(&dirs), one;
-    while (ok && rest.n && str_split(&rest, '\0', &one))
-        if (one.n)
-            ok = glob_dir(fs, one, file, out, err);
-    buf_deinit(&dirs);
-    return ok;
-}
-
 static bool glob_at(struct fs *fs, struct str pattern, unsigned depth, struct buf *out, struct err *err)
 {
     bool matched;
@@ -224,7 +208,18 @@ static bool glob_at(struct fs *fs, struct str pattern, unsigned depth, struct bu
     struct str dir = fs_dir_of(pattern), file = fs_name_of(pattern);
     if (!has_meta(dir))
         return glob_dir(fs, dir, file, out, err);
-    return str_eq(dir, pattern) ? bad_pattern(err) : glob_dirs(fs, dir, file, depth, out, err);
+    if (str_eq(dir, pattern))
+        return bad_pattern(err);
+
+    /* Every directory that `dir` names, then the files in it. */
+    struct buf dirs = { 0 };
+    bool ok = glob_at(fs, dir, depth + 1, &dirs, err);
+    struct str rest = buf_view(&dirs), one;
+    while (ok && rest.n && str_split(&rest, '\0', &one))
+        if (one.n)
+            ok = glob_dir(fs, one, file, out, err);
+    buf_deinit(&dirs);
+    return ok;
 }
 
 bool glob_list(struct fs *fs, struct str pattern, struct buf *out, struct err *err)

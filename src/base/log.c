@@ -7,6 +7,7 @@
 #include "base/log.h"
 
 #include "base/buf.h"
+#include "base/fs.h"
 #include "base/go_duration.h"
 #include "base/num.h"
 #include "base/utf8.h"
@@ -192,14 +193,6 @@ static struct str cut(struct str s)
     return str_of(s.p, n);
 }
 
-static void write_string(struct buf *b, enum log_format format, struct str s)
-{
-    if (format == LOG_JSON)
-        write_json(b, cut(s));
-    else
-        write_text(b, cut(s));
-}
-
 #define DUR_MS_MAX (INT64_MAX / 1000000) /* what Go's durations hold */
 
 static void write_float(struct buf *b, enum log_format format, double v)
@@ -217,7 +210,7 @@ static void write_value(struct buf *b, enum log_format format, const struct log_
     const char *quote = format == LOG_JSON ? "\"" : "";
     switch (f->kind) {
     case LOG_KIND_STR:
-        write_string(b, format, f->u.s);
+        (format == LOG_JSON ? write_json : write_text)(b, cut(f->u.s));
         break;
     case LOG_KIND_I64:
         buf_i64(b, f->u.i);
@@ -272,18 +265,11 @@ static void write_field(struct buf *b, enum log_format format, const struct log_
     }
 }
 
-static struct str base_name(const char *file)
-{
-    struct str path = str_c(file);
-    size_t slash = str_rfind_byte(path, '/');
-    return slash == STR_NPOS ? path : str_from(path, slash + 1);
-}
-
 static void write_source(struct buf *b, enum log_format format, const char *key, const char *file, int line)
 {
     char text[256];
     struct buf source = { .p = text, .capacity = sizeof text, .limit_bytes = sizeof text - 1 };
-    buf_str(&source, base_name(file));
+    buf_str(&source, fs_name_of(str_c(file)));
     buf_byte(&source, ':');
     buf_i64(&source, line);
     write_field(b, format, &LOG_STR(key, buf_view(&source)));

@@ -75,14 +75,11 @@ static void sketch_add(struct quantile_sketch *s, double v);
 void histogram_observe(struct histogram *h, double v)
 {
     size_t i = 0;
-    if (h->sketch) {
+    if (h->sketch)
         sketch_add(h->sketch, v);
-        atomic_fetch_add_explicit(&h->buckets[0], 1, memory_order_relaxed);
-        bits_add(&h->sum_bits, v);
-        return;
-    }
-    while (i < h->bounds_count && !(v <= h->bounds[i])) /* NaN goes to +Inf */
-        i++;
+    else
+        while (i < h->bounds_count && !(v <= h->bounds[i])) /* NaN goes to +Inf */
+            i++;
     atomic_fetch_add_explicit(&h->buckets[i], 1, memory_order_relaxed);
     bits_add(&h->sum_bits, v);
 }
@@ -129,10 +126,7 @@ static size_t sketch_place(double v)
 
 static double sketch_value(size_t place)
 {
-    double v = 1 + ((double)(place % OCTAVE_PARTS) + 0.5) / OCTAVE_PARTS;
-    for (int octave = (int)(place / OCTAVE_PARTS) + OCTAVE_FIRST; octave != 0; octave += octave < 0 ? 1 : -1)
-        v = octave < 0 ? v / 2 : v * 2;
-    return v;
+    return ldexp(1 + ((double)(place % OCTAVE_PARTS) + 0.5) / OCTAVE_PARTS, (int)(place / OCTAVE_PARTS) + OCTAVE_FIRST);
 }
 
 /* By whoever comes first; after two windows without a call both are empty. */
