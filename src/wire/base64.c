@@ -45,54 +45,42 @@ static int value_of(char c, bool url)
     return c == (url ? '_' : '/') ? 63 : -1;
 }
 
-/* The next character that is no line break; false at the end. */
-static bool next(struct str in, size_t *at, char *c)
+static size_t skip_line_breaks(struct str in, size_t at)
 {
-    while (*at < in.n && (in.p[*at] == '\r' || in.p[*at] == '\n'))
-        (*at)++;
-    if (*at == in.n)
-        return false;
-    *c = in.p[(*at)++];
-    return true;
+    while (at < in.n && (in.p[at] == '\r' || in.p[at] == '\n'))
+        at++;
+    return at;
 }
 
-/* The end of the text after a quantum of `count` characters (2 or 3), where the next character, if any, is c. */
-static bool ends_right(struct str in, size_t *at, size_t count, bool has_c, char c, bool padded)
+/* What follows a last quantum of `count` characters, from `at` on: where it is wrong, or STR_NPOS. */
+static size_t check_end(struct str in, size_t at, size_t count, bool padded)
 {
-    if (!padded)
-        return !has_c;
-    for (size_t i = count; i < 4; i++) {
-        if (!has_c || c != '=')
-            return false;
-        has_c = next(in, at, &c);
+    if (at == in.n)
+        return count == 0 || (count > 1 && !padded) ? STR_NPOS : at - count;
+    if (!padded || count < 2 || in.p[at] != '=')
+        return at;
+    at = skip_line_breaks(in, at + 1);
+    if (count == 2) {
+        if (at == in.n || in.p[at] != '=')
+            return at == in.n ? at : at - 1;
+        at = skip_line_breaks(in, at + 1);
     }
-    return !has_c;
+    return at == in.n ? STR_NPOS : at;
 }
 
-static bool decode(struct str in, enum base64_shape shape, struct buf *out)
+size_t base64_decode_until(struct str in, enum base64_shape shape, struct buf *out)
 {
-    size_t at = 0;
-    for (;;) {
+    for (size_t at = skip_line_breaks(in, 0);;) {
         uint32_t v = 0;
         size_t count = 0;
-        bool has_c = false;
-        char c = 0;
-        while (count < 4 && (has_c = next(in, &at, &c))) {
-            int x = value_of(c, is_url(shape));
-            if (x < 0)
-                break;
-            v = v << 6 | (uint32_t)x;
-            count++;
+        for (int x; count < 4 && at < in.n && (x = value_of(in.p[at], is_url(shape))) >= 0; count++) {
+            v |= (uint32_t)x << (18 - 6 * count);
+            at = skip_line_breaks(in, at + 1);
         }
-        if (count == 0)
-            return !has_c;
-        if (count == 1)
-            return false;
-        const char bytes[] = { (char)(v << (6 * (4 - count)) >> 16), (char)(v << (6 * (4 - count)) >> 8),
-                               (char)(v << (6 * (4 - count))) };
-        buf_append(out, bytes, count - 1);
+        const char bytes[] = { (char)(v >> 16), (char)(v >> 8), (char)v };
+        buf_append(out, bytes, count ? count - 1 : 0);
         if (count < 4)
-            return ends_right(in, &at, count, has_c, c, is_padded(shape));
+            return check_end(in, at, count, is_padded(shape));
     }
 }
 
@@ -100,7 +88,7 @@ bool base64_decode(struct str in, enum base64_shape shape, struct buf *out)
 {
     size_t before = out->n;
     buf_reserve(out, in.n / 4 * 3 + 3);
-    bool ok = decode(in, shape, out);
+    bool ok = base64_decode_until(in, shape, out) == STR_NPOS;
     if (!ok)
         buf_truncate(out, before);
     return ok;

@@ -8,56 +8,20 @@
 
 enum { WINDOW_GZIP = 15 + 16, WINDOW_ZLIB = 15, PIECE_BYTES = 8 * 1024 };
 
-static void encode(struct str in, int level, int window_bits, struct buf *out)
-{
-    ASSERT(level >= -1 && level <= 9);
-    ASSERT(in.n <= UINT32_MAX);
-    z_stream z = { 0 };
-    int rc = deflateInit2(&z, level, Z_DEFLATED, window_bits, 8, Z_DEFAULT_STRATEGY);
-    ASSERT(rc == Z_OK);
-    size_t bound = deflateBound(&z, in.n);
-    ASSERT(bound <= UINT32_MAX);
-    buf_reserve(out, bound);
-    z.next_in = (z_const Bytef *)(uintptr_t)in.p;
-    z.avail_in = (uInt)in.n;
-    z.next_out = (Bytef *)out->p + out->n;
-    z.avail_out = (uInt)bound;
-    rc = deflate(&z, Z_FINISH);
-    ASSERT(rc == Z_STREAM_END);
-    out->n += z.total_out;
-    out->p[out->n] = 0;
-    deflateEnd(&z);
-}
-
-static bool decode(enum packing packing, struct str in, size_t limit_bytes, struct buf *out, struct err *err)
-{
-    struct unpacker *u = unpacker_new();
-    unpacker_begin(u, packing, in, limit_bytes);
-    bool ok = unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
-    unpacker_free(u);
-    return ok;
-}
-
 void gzip_encode(struct str in, int level, struct buf *out)
 {
-    encode(in, level, WINDOW_GZIP, out);
+    struct deflater *d = deflater_new(DEFLATE_GZIP, level);
+    deflater_write(d, in, true, out);
+    deflater_free(d);
 }
 
 bool gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    return decode(PACKING_GZIP, in, limit_bytes, out, err);
-}
-
-void deflate_encode(struct str in, int level, struct buf *out)
-{
-    encode(in, level, WINDOW_ZLIB, out);
-}
-
-bool deflate_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
-{
-    /* zlib's header: method 8, and the first two bytes are a multiple of 31. */
-    bool zlib = in.n >= 2 && (in.p[0] & 0x0F) == 8 && (((uint8_t)in.p[0] << 8) + (uint8_t)in.p[1]) % 31 == 0;
-    return decode(zlib ? PACKING_ZLIB : PACKING_DEFLATE, in, limit_bytes, out, err);
+    struct unpacker *u = unpacker_new();
+    unpacker_begin(u, PACKING_GZIP, in, limit_bytes);
+    bool ok = unpacker_go_on(u, SIZE_MAX, out, err) == UNPACK_DONE;
+    unpacker_free(u);
+    return ok;
 }
 
 struct deflater {

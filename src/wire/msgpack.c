@@ -77,44 +77,29 @@ static bool take_bytes(struct msgpack_reader *r, uint64_t n, struct str *s)
     return true;
 }
 
-/* Pairs or items that follow; each takes at least `bytes_each`. */
-static size_t bounded_count(struct msgpack_reader *r, uint64_t count, size_t bytes_each)
+/* Enters a container of the family whose short form is `fix` and whose long ones are `wide` and the next. Gives the number of pairs
+ * or items that follow; each takes at least `bytes_each`. */
+static size_t enter(struct msgpack_reader *r, uint8_t fix, uint8_t wide, size_t bytes_each)
 {
-    if (count > r->rest.n / bytes_each) {
-        fail(r);
+    uint8_t type;
+    if (!take_type(r, &type) || type == NIL)
         return 0;
-    }
-    return (size_t)count;
+    uint64_t count = type & 0x0F;
+    bool ok = (type & 0xF0) == fix || ((type == wide || type == wide + 1) && take_be(r, type == wide ? 2 : 4, &count));
+    if (ok && count <= r->rest.n / bytes_each)
+        return (size_t)count;
+    fail(r);
+    return 0;
 }
 
 size_t msgpack_map(struct msgpack_reader *r)
 {
-    uint8_t type;
-    uint64_t count = 0;
-    if (!take_type(r, &type) || type == NIL)
-        return 0;
-    if (type >= 0x80 && type <= 0x8F)
-        count = type & 0x0F;
-    else if (type != MAP16 && type != MAP32)
-        fail(r);
-    else if (!take_be(r, type == MAP16 ? 2 : 4, &count))
-        return 0;
-    return bounded_count(r, count, 2);
+    return enter(r, 0x80, MAP16, 2);
 }
 
 size_t msgpack_array(struct msgpack_reader *r)
 {
-    uint8_t type;
-    uint64_t count = 0;
-    if (!take_type(r, &type) || type == NIL)
-        return 0;
-    if (type >= 0x90 && type <= 0x9F)
-        count = type & 0x0F;
-    else if (type != ARRAY16 && type != ARRAY32)
-        fail(r);
-    else if (!take_be(r, type == ARRAY16 ? 2 : 4, &count))
-        return 0;
-    return bounded_count(r, count, 1);
+    return enter(r, 0x90, ARRAY16, 1);
 }
 
 /* Is it a type of the string and bytes families, and how many bytes is its length field? */
@@ -288,43 +273,32 @@ static void write_type(struct buf *b, unsigned type)
     buf_byte(b, (char)type);
 }
 
-void msgpack_write_map(struct buf *b, uint32_t pairs)
+/* A size that the short form cannot hold: the type `wide` and 16 bits, or the next one and 32. */
+static void write_wide(struct buf *b, unsigned wide, uint32_t n)
 {
-    if (pairs < 16) {
-        write_type(b, 0x80 | pairs);
-    } else if (pairs <= UINT16_MAX) {
-        write_type(b, MAP16);
-        buf_be16(b, (uint16_t)pairs);
+    if (n <= UINT16_MAX) {
+        write_type(b, wide);
+        buf_be16(b, (uint16_t)n);
     } else {
-        write_type(b, MAP32);
-        buf_be32(b, pairs);
+        write_type(b, wide + 1);
+        buf_be32(b, n);
     }
 }
 
-void msgpack_write_array(struct buf *b, uint32_t count)
+void msgpack_write_map(struct buf *b, uint32_t pairs)
 {
-    if (count < 16) {
-        write_type(b, 0x90 | count);
-    } else if (count <= UINT16_MAX) {
-        write_type(b, ARRAY16);
-        buf_be16(b, (uint16_t)count);
-    } else {
-        write_type(b, ARRAY32);
-        buf_be32(b, count);
-    }
+    if (pairs < 16)
+        write_type(b, 0x80 | pairs);
+    else
+        write_wide(b, MAP16, pairs);
 }
 
 void msgpack_write_str(struct buf *b, struct str s)
 {
-    if (s.n < 32) {
+    if (s.n < 32)
         write_type(b, 0xA0 | (unsigned)s.n);
-    } else if (s.n <= UINT16_MAX) {
-        write_type(b, RAW16);
-        buf_be16(b, (uint16_t)s.n);
-    } else {
-        write_type(b, RAW32);
-        buf_be32(b, u32_from_size(s.n));
-    }
+    else
+        write_wide(b, RAW16, u32_from_size(s.n));
     buf_str(b, s);
 }
 
@@ -335,36 +309,11 @@ void msgpack_write_u64(struct buf *b, uint64_t v)
     } else if (v <= UINT8_MAX) {
         write_type(b, UINT8);
         write_type(b, (unsigned)v);
-    } else if (v <= UINT16_MAX) {
-        write_type(b, UINT16);
-        buf_be16(b, (uint16_t)v);
     } else if (v <= UINT32_MAX) {
-        write_type(b, UINT32);
-        buf_be32(b, (uint32_t)v);
+        write_wide(b, UINT16, (uint32_t)v);
     } else {
         write_type(b, UINT64);
         buf_be64(b, v);
-    }
-}
-
-void msgpack_write_i64(struct buf *b, int64_t v)
-{
-    if (v >= 0) {
-        msgpack_write_u64(b, (uint64_t)v);
-    } else if (v >= -32) {
-        write_type(b, (unsigned)(uint8_t)v);
-    } else if (v >= INT8_MIN) {
-        write_type(b, INT8);
-        write_type(b, (unsigned)(uint8_t)v);
-    } else if (v >= INT16_MIN) {
-        write_type(b, INT16);
-        buf_be16(b, (uint16_t)v);
-    } else if (v >= INT32_MIN) {
-        write_type(b, INT32);
-        buf_be32(b, (uint32_t)v);
-    } else {
-        write_type(b, INT64);
-        buf_be64(b, (uint64_t)v);
     }
 }
 

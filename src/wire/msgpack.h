@@ -39,10 +39,8 @@ bool msgpack_bool(struct msgpack_reader *r, bool *v);
 bool msgpack_skip(struct msgpack_reader *r); /* any value */
 
 void msgpack_write_map(struct buf *b, uint32_t pairs);
-void msgpack_write_array(struct buf *b, uint32_t count);
 void msgpack_write_str(struct buf *b, struct str s);
 void msgpack_write_u64(struct buf *b, uint64_t v);
-void msgpack_write_i64(struct buf *b, int64_t v); /* non-negative as unsigned, else the smallest signed form */
 void msgpack_write_bool(struct buf *b, bool v);
 void msgpack_write_nil(struct buf *b);
 

@@ -123,9 +123,7 @@ size_t pb_count(struct str message, uint32_t number)
 
 double pb_f64(const struct pb_field *f)
 {
-    double v;
-    memcpy(&v, &f->value, sizeof v);
-    return v;
+    return f64_from_bits(f->value);
 }
 
 bool pb_packed_varint(struct str *packed, uint64_t *v, bool *failed)
@@ -194,9 +192,7 @@ void pb_write_fixed32(struct buf *b, uint32_t number, uint32_t v)
 
 void pb_write_f64(struct buf *b, uint32_t number, double v)
 {
-    uint64_t bits;
-    memcpy(&bits, &v, sizeof bits);
-    pb_write_fixed64(b, number, bits);
+    pb_write_fixed64(b, number, f64_bits(v));
 }
 
 void pb_write_str(struct buf *b, uint32_t number, struct str s)

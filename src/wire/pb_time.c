@@ -20,17 +20,12 @@ bool pb_read_time(struct str message, struct wire_time *t)
     }
     if (r.failed)
         return false;
-    int64_t carry = ns / 1000000000;
-    ns %= 1000000000;
-    if (ns < 0) {
-        ns += 1000000000;
-        carry--;
-    }
+    struct wire_time part = wire_time_add_ns((struct wire_time){ 0, 0 }, ns);
     /* Cut first: the carry, of at most three seconds, cannot overflow then; and again, as it may lead out. */
-    s = (s < SECONDS_MIN ? SECONDS_MIN : s > SECONDS_MAX ? SECONDS_MAX : s) + carry;
+    s = (s < SECONDS_MIN ? SECONDS_MIN : s > SECONDS_MAX ? SECONDS_MAX : s) + part.s;
     *t = s < SECONDS_MIN   ? (struct wire_time){ SECONDS_MIN, 0 }
          : s > SECONDS_MAX ? (struct wire_time){ SECONDS_MAX, 999999999 }
-                           : (struct wire_time){ s, (int32_t)ns };
+                           : (struct wire_time){ s, part.ns };
     return true;
 }
 

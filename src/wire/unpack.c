@@ -16,7 +16,6 @@ static const struct {
 } packings[] = {
     [PACKING_GZIP] = { "gzip", 15 + 16, true },
     [PACKING_ZLIB] = { "deflate", 15, false },
-    [PACKING_DEFLATE] = { "deflate", -15, false },
     [PACKING_ZSTD] = { "zstd", 0, true },
 };
 

@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-enum packing { PACKING_GZIP, PACKING_ZLIB, PACKING_DEFLATE, PACKING_ZSTD };
+enum packing { PACKING_GZIP, PACKING_ZLIB, PACKING_ZSTD };
 enum unpack_state { UNPACK_MORE, UNPACK_DONE, UNPACK_FAILED };
 
 struct unpacker;

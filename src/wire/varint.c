@@ -18,15 +18,6 @@ size_t uvarint_read(struct str s, uint64_t *v)
     return 0;
 }
 
-size_t varint_read(struct str s, int64_t *v)
-{
-    uint64_t u;
-    size_t n = uvarint_read(s, &u);
-    if (n)
-        *v = zigzag_decode(u);
-    return n;
-}
-
 bool uvarint_take(struct str *s, uint64_t *v)
 {
     size_t n = uvarint_read(*s, v);
@@ -36,9 +27,11 @@ bool uvarint_take(struct str *s, uint64_t *v)
 
 bool varint_take(struct str *s, int64_t *v)
 {
-    size_t n = varint_read(*s, v);
-    *s = n ? str_from(*s, n) : *s;
-    return n != 0;
+    uint64_t u;
+    if (!uvarint_take(s, &u))
+        return false;
+    *v = zigzag_decode(u);
+    return true;
 }
 
 bool uvarint_take_str(struct str *s, struct str *text)

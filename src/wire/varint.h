@@ -14,10 +14,9 @@
 
 /* Bytes read, 0 if the text ends too early or the number has more than 64 bits. */
 size_t uvarint_read(struct str s, uint64_t *v);
-size_t varint_read(struct str s, int64_t *v); /* zigzag */
 /* Moves *s past the number; false (and *s unchanged) if there is none. */
 MUST_CHECK bool uvarint_take(struct str *s, uint64_t *v);
-MUST_CHECK bool varint_take(struct str *s, int64_t *v);
+MUST_CHECK bool varint_take(struct str *s, int64_t *v); /* zigzag */
 /* The same for a length and so many bytes, which *text borrows. */
 MUST_CHECK bool uvarint_take_str(struct str *s, struct str *text);
 

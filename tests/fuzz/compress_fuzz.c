@@ -1,4 +1,5 @@
 /* Any bytes as snappy, zstd, gzip or deflate: decoded within the limit or refused. The first byte chooses. */
+#include "lib/zlib_decode.h"
 #include "wire/base64.h"
 #include "wire/gzip.h"
 #include "wire/snappy.h"
@@ -23,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 0: ok = snappy_decode(in, limit, &out, &err); break;
     case 1: ok = zstd_decode(in, limit, &out, &err); break;
     case 2: ok = gzip_decode(in, limit, &out, &err); break;
-    case 3: ok = deflate_decode(in, limit, &out, &err); break;
+    case 3: ok = zlib_decode(in, limit, &out, &err); break;
     default: ok = base64_decode(in, (enum base64_shape)(data[0] / 5 % 4), &out); break;
     }
     if (ok ? out.n > limit && data[0] % 5 != 4 : out.n != 0)

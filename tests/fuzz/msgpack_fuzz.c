@@ -33,11 +33,11 @@ static void walk(struct msgpack_reader r)
 static void check_integer(struct msgpack_reader r)
 {
     int64_t v, back;
-    if (!msgpack_i64(&r, &v))
+    if (!msgpack_i64(&r, &v) || v < 0)
         return;
     struct buf b = { 0 };
     struct msgpack_reader again;
-    msgpack_write_i64(&b, v);
+    msgpack_write_u64(&b, (uint64_t)v);
     msgpack_reader_init(&again, buf_view(&b));
     if (!msgpack_i64(&again, &back) || back != v || again.rest.n)
         abort();

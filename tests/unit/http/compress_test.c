@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "http/compress.h"
+#include "lib/zlib_decode.h"
 #include "wire/gzip.h"
 #include "wire/zstd.h"
 
@@ -57,7 +58,7 @@ static void check(const char *accepted, const char *coding, bool pulled)
     if (res.pull_end)
         res.pull_end(res.pull_arg);
     bool ok = str_eq(coding_of(&res), STR("gzip"))      ? gzip_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
-              : str_eq(coding_of(&res), STR("deflate")) ? deflate_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
+              : str_eq(coding_of(&res), STR("deflate")) ? zlib_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
               : str_eq(coding_of(&res), STR("zstd"))    ? zstd_decode(buf_view(&packed), SIZE_MAX / 2, &got, &err)
                                                         : (buf_str(&got, buf_view(&packed)), true);
     assert_true(ok);

@@ -7,6 +7,7 @@
 
 #include "base/rng.h"
 #include "lib/alloc_count.h"
+#include "lib/zlib_decode.h"
 #include "wire/gzip.h"
 #include "wire/snappy.h"
 #include "wire/zstd.h"
@@ -23,7 +24,9 @@ static void encode_gzip(struct str in, struct buf *out)
 
 static void encode_deflate(struct str in, struct buf *out)
 {
-    deflate_encode(in, 6, out);
+    struct deflater *d = deflater_new(DEFLATE_ZLIB, 6);
+    deflater_write(d, in, true, out);
+    deflater_free(d);
 }
 
 static const struct codec {
@@ -33,7 +36,7 @@ static const struct codec {
     { snappy_encode, snappy_decode },
     { encode_zstd, zstd_decode },
     { encode_gzip, gzip_decode },
-    { encode_deflate, deflate_decode },
+    { encode_deflate, zlib_decode },
 };
 
 static void fill(struct rng *rng, struct buf *b, size_t n, unsigned variety)
@@ -158,18 +161,6 @@ static void members_in_a_row_are_one_text(void **state)
     buf_deinit(&out);
 }
 
-static void raw_deflate_is_read_too(void **state)
-{
-    (void)state;
-    struct buf packed = { 0 }, out = { 0 };
-    struct err err;
-    deflate_encode(STR("hello hello hello"), 6, &packed);
-    assert_true(deflate_decode(str_sub(buf_view(&packed), 2, packed.n - 6), 100, &out, &err));
-    assert_string_equal(out.p, "hello hello hello");
-    buf_deinit(&packed);
-    buf_deinit(&out);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -178,7 +169,6 @@ int main(void)
         cmocka_unit_test(cut_and_changed_texts_never_decode_to_more),
         cmocka_unit_test(snappy_refuses_a_huge_claim_before_allocating),
         cmocka_unit_test(members_in_a_row_are_one_text),
-        cmocka_unit_test(raw_deflate_is_read_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -32,14 +32,11 @@ static void integers_are_written_in_the_smallest_form(void **state)
         struct buf b = { 0 };
         msgpack_write_u64(&b, cases[i].v);
         check_bytes(&b, cases[i].want);
-        buf_reset(&b);
-        msgpack_write_i64(&b, (int64_t)cases[i].v);
-        check_bytes(&b, cases[i].want);
         buf_deinit(&b);
     }
 }
 
-static void signed_integers_round_trip(void **state)
+static void signed_integers_of_every_width_are_read(void **state)
 {
     (void)state;
     const int64_t values[] = { -1, -32, -33, -128, -129, -32768, -32769, INT32_MIN, (int64_t)INT32_MIN - 1, INT64_MIN,
@@ -49,7 +46,12 @@ static void signed_integers_round_trip(void **state)
         struct msgpack_reader r;
         int64_t v;
         uint64_t u;
-        msgpack_write_i64(&b, values[i]);
+        unsigned width = 0; /* the smallest signed form: 1, 2, 4 or 8 bytes */
+        while (width < 3 && values[i] >> ((8 << width) - 1) != values[i] >> 63)
+            width++;
+        buf_byte(&b, (char)(0xD0 + width));
+        for (unsigned byte = 1u << width; byte-- > 0;)
+            buf_byte(&b, (char)(values[i] >> (8 * byte)));
         msgpack_reader_init(&r, buf_view(&b));
         assert_true(msgpack_i64(&r, &v));
         assert_true(v == values[i]);
@@ -195,7 +197,8 @@ static void counts_of_containers_have_all_sizes(void **state)
         msgpack_reader_init(&r, buf_view(&b));
         assert_int_equal(msgpack_map(&r), counts[i]);
         buf_reset(&b);
-        msgpack_write_array(&b, counts[i]);
+        msgpack_write_map(&b, counts[i]);
+        b.p[0] = (char)(b.p[0] + (counts[i] < 16 ? 0x10 : -2)); /* the same head of an array */
         buf_fill(&b, 1, counts[i]);
         msgpack_reader_init(&r, buf_view(&b));
         assert_int_equal(msgpack_array(&r), counts[i]);
@@ -230,7 +233,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(integers_are_written_in_the_smallest_form),
-        cmocka_unit_test(signed_integers_round_trip),
+        cmocka_unit_test(signed_integers_of_every_width_are_read),
         cmocka_unit_test(strings_are_raw_only),
         cmocka_unit_test(readers_take_every_form),
         cmocka_unit_test(a_negative_number_is_no_unsigned_one),
