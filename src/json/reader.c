@@ -9,6 +9,8 @@
  * closing quote, a backslash, a control character, a byte past ASCII. */
 #include "json/reader.h"
 
+#include <stdio.h>
+
 #include "base/num.h"
 #include "base/utf8.h"
 
@@ -53,32 +55,17 @@ static bool fail_end(struct json_reader *r)
     return false;
 }
 
-/* Go's quoteChar: the byte as a rune, in single quotes. */
-static void quote_byte(struct buf *b, uint8_t c)
-{
-    if (c == '\'' || c == '"') {
-        buf_c(b, c == '"' ? "'\"'" : "'\\''");
-        return;
-    }
-    struct buf rune_text = { 0 }, quoted = { 0 };
-    utf8_append(&rune_text, c);
-    go_quote(&quoted, buf_view(&rune_text));
-    buf_byte(b, '\'');
-    buf_str(b, str_sub(buf_view(&quoted), 1, quoted.n - 2));
-    buf_byte(b, '\'');
-    buf_deinit(&rune_text);
-    buf_deinit(&quoted);
-}
-
 /* The byte at `at`, inside a literal, a number or an escape, does not belong there. Where the text ends inside one of
  * these Go complains of a space, because it ends every text with one. */
 static bool fail_token(struct json_reader *r, size_t at, const char *context)
 {
     if (r->failed)
         return false;
-    struct buf quoted = { 0 };
-    quote_byte(&quoted, at < r->text.n ? (uint8_t)r->text.p[at] : ' ');
-    err_set(&r->err, ERR_INVALID, "invalid character %.*s %s", STR_ARG(buf_view(&quoted)), context);
+    struct buf one = { 0 }, quoted = { 0 };
+    utf8_append(&one, at < r->text.n ? (uint8_t)r->text.p[at] : ' '); /* Go's quoteChar takes the byte for a rune */
+    go_quote_rune(&quoted, buf_view(&one));
+    err_set(&r->err, ERR_INVALID, "invalid character %s %s", quoted.p, context);
+    buf_deinit(&one);
     buf_deinit(&quoted);
     r->syntax = true;
     place_error(r, at);
@@ -145,15 +132,6 @@ static void write_path(const struct json_reader *r, struct buf *out)
     }
 }
 
-static void prefix_path(struct json_reader *r)
-{
-    struct buf path = { 0 };
-    write_path(r, &path);
-    if (path.n)
-        err_wrap(&r->err, "%.*s", STR_ARG(buf_view(&path)));
-    buf_deinit(&path);
-}
-
 bool jr_fail(struct json_reader *r, const char *fmt, ...)
 {
     if (r->failed)
@@ -162,16 +140,11 @@ bool jr_fail(struct json_reader *r, const char *fmt, ...)
     va_start(ap, fmt);
     err_vset(&r->err, ERR_INVALID, fmt, ap);
     va_end(ap);
-    prefix_path(r);
-    place_error(r, r->at);
-    return false;
-}
-
-static bool fail_limit(struct json_reader *r)
-{
-    if (r->failed)
-        return false;
-    err_set(&r->err, ERR_LIMIT, "text takes more memory than is allowed");
+    struct buf path = { 0 };
+    write_path(r, &path);
+    if (path.n)
+        err_wrap(&r->err, "%.*s", STR_ARG(buf_view(&path)));
+    buf_deinit(&path);
     place_error(r, r->at);
     return false;
 }
@@ -187,11 +160,6 @@ static inline void skip_space(struct json_reader *r)
     r->at = at;
 }
 
-static bool is_value_start(char c)
-{
-    return c == '{' || c == '[' || c == '"' || c == '-' || ascii_is_digit(c) || c == 't' || c == 'f' || c == 'n';
-}
-
 static enum jr_type type_of(char c)
 {
     switch (c) {
@@ -201,7 +169,7 @@ static enum jr_type type_of(char c)
     case 't':
     case 'f': return JR_BOOL;
     case 'n': return JR_NULL;
-    default: return JR_NUMBER;
+    default: return c == '-' || ascii_is_digit(c) ? JR_NUMBER : JR_NONE;
     }
 }
 
@@ -212,11 +180,10 @@ enum jr_type jr_peek(struct json_reader *r)
     skip_space(r);
     if (r->at >= r->text.n)
         return JR_NONE;
-    if (!is_value_start(r->text.p[r->at])) {
+    enum jr_type type = type_of(r->text.p[r->at]);
+    if (type == JR_NONE)
         fail_byte(r, r->at, "looking for beginning of value");
-        return JR_NONE;
-    }
-    return type_of(r->text.p[r->at]);
+    return type;
 }
 
 /* True if the next value has this type; says what is there instead if not. */
@@ -399,8 +366,11 @@ static bool unescape(struct json_reader *r, struct str body, struct str *s)
         bad += (uint8_t)body.p[i] >= 0x80;
     size_t capacity = body.n + 2 * bad + 1;
     char *out = arena_try_alloc(r->arena, capacity);
-    if (!out)
-        return fail_limit(r);
+    if (!out) {
+        err_set(&r->err, ERR_LIMIT, "text takes more memory than is allowed");
+        place_error(r, r->at);
+        return false;
+    }
     struct buf b = { .p = out, .capacity = capacity, .limit_bytes = capacity };
     for (size_t at = 0; at < body.n;) {
         size_t from = at;
@@ -476,12 +446,7 @@ static bool take_literal(struct json_reader *r, struct str word)
         if (r->at + i < r->text.n && r->text.p[r->at + i] == word.p[i])
             continue;
         char context[48];
-        struct buf b = { .p = context, .capacity = sizeof context, .limit_bytes = sizeof context - 1 };
-        buf_c(&b, "in literal ");
-        buf_str(&b, word);
-        buf_c(&b, " (expecting '");
-        buf_byte(&b, word.p[i]);
-        buf_c(&b, "')");
+        snprintf(context, sizeof context, "in literal %.*s (expecting '%c')", STR_ARG(word), word.p[i]);
         return fail_token(r, r->at + i, context);
     }
     r->at += word.n;

@@ -132,13 +132,8 @@ void jw_f64(struct json_writer *w, double v)
 
 bool jw_f64_checked(struct json_writer *w, double v, struct err *err)
 {
-    if (!isfinite(v)) {
-        struct buf b = { 0 };
-        num_write_f64(&b, v, 'g', -1);
-        err_set(err, ERR_INVALID, "json: unsupported value: %.*s", STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
-        return false;
-    }
+    if (!isfinite(v))
+        return err_set(err, ERR_INVALID, "json: unsupported value: %s", isnan(v) ? "NaN" : v > 0 ? "+Inf" : "-Inf");
     jw_f64(w, v);
     return true;
 }
