@@ -19,6 +19,7 @@
 
 #include <math.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define FIELDS_MAX        160 /* of one object, inlined ones included */
@@ -85,12 +86,7 @@ static enum bind_result fail_at(struct binding *b, const struct yaml_node *node)
 struct bind_quoted bind_quote(struct str s)
 {
     struct bind_quoted q;
-    struct buf b = { 0 };
-    go_quote(&b, str_sub(s, 0, BIND_QUOTE_MAX));
-    struct str cut = str_sub(buf_view(&b), 0, sizeof q.text - 1);
-    memcpy(q.text, cut.p, cut.n);
-    q.text[cut.n] = '\0';
-    buf_deinit(&b);
+    snprintf(q.text, sizeof q.text, "%.*s", BIND_QUOTE_MAX - 1, go_quoted(str_sub(s, 0, BIND_QUOTE_MAX)).text);
     return q;
 }
 
@@ -290,10 +286,7 @@ static bool map_walk_accept(struct binding *b, struct map_walk *w)
 {
     if (!map_put(&w->seen, w->key, w))
         return true;
-    struct buf quoted = { 0 };
-    go_quote(&quoted, w->key);
-    record(b, "line %u: key %.*s already set in map", w->value->line, STR_ARG(buf_view(&quoted)));
-    buf_deinit(&quoted);
+    record(b, "line %u: key %s already set in map", w->value->line, go_quoted(w->key).text);
     return false;
 }
 
@@ -467,10 +460,6 @@ static enum bind_result read_scalar(struct binding *b, const struct bind *f, con
 static enum bind_result read_scalars(struct binding *b, const struct bind *f, const struct yaml_node *node,
                                      void *object)
 {
-    bind_pointer_set(f, object, NULL);
-    *bind_count_at(f, object) = 0;
-    if (bind_is_null(node))
-        return BIND_OK;
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, f->go_type ? f->go_type : "[]string");
     char *v = arena_alloc_array(b->arena, node->n, f->scalar->size);
@@ -534,8 +523,6 @@ static enum bind_result read_pointer(struct binding *b, const struct bind *f, co
 static enum bind_result read_list(struct binding *b, const struct bind *f, const struct yaml_node *node,
                                   void *object)
 {
-    bind_pointer_set(f, object, NULL);
-    *bind_count_at(f, object) = 0;
     if (node->kind != YAML_SEQUENCE)
         return bind_type_error(b, node, f->go_type ? f->go_type : "[]config.plain");
     char *v = arena_alloc_array(b->arena, node->n, f->type->size);
@@ -552,8 +539,6 @@ static enum bind_result read_list(struct binding *b, const struct bind *f, const
 static enum bind_result read_map(struct binding *b, const struct bind *f, const struct yaml_node *node,
                                  void *object)
 {
-    bind_pointer_set(f, object, NULL);
-    *bind_count_at(f, object) = 0;
     if (node->kind != YAML_MAPPING)
         return bind_type_error(b, node, f->go_type ? f->go_type : "map[string]config.plain");
     char *v = arena_alloc_array(b->arena, node->n, f->type->size);
@@ -586,7 +571,7 @@ static enum bind_result read_field(struct binding *b, const struct bind *f, cons
     void *at = bind_at(f, object);
     if (f->kind == BIND_KIND_OBJECT)
         return (f->afresh || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node, at);
-    if (f->afresh || bind_is_null(node))
+    if (f->afresh || f->count_offset || bind_is_null(node)) /* a list replaces what a merge has brought */
         set_zero(f, object);
     if (bind_is_null(node))
         return BIND_OK;
@@ -846,19 +831,6 @@ static enum bind_result read_into(struct binding *b, const struct bind_type *typ
     return BIND_OK;
 }
 
-static bool report_type_errors(const struct binding *b, struct err *err)
-{
-    struct buf text = { 0 };
-    buf_c(&text, "yaml: unmarshal errors:");
-    for (size_t i = 0; i < b->type_errors_count; i++) {
-        buf_c(&text, "\n  ");
-        buf_str(&text, b->type_errors[i]);
-    }
-    err_set(err, ERR_INVALID, "%.*s", STR_ARG(buf_view(&text)));
-    buf_deinit(&text);
-    return false;
-}
-
 bool bind_document(struct binding *b, const struct bind_type *type, const struct yaml_node *root, void *object,
                    struct err *err)
 {
@@ -874,5 +846,11 @@ bool bind_document(struct binding *b, const struct bind_type *type, const struct
         *err = b->err;
         return false;
     }
-    return recorded(b) == 0 || report_type_errors(b, err);
+    if (recorded(b) == 0)
+        return true;
+
+    err_set(err, ERR_INVALID, "yaml: unmarshal errors:");
+    for (size_t i = 0; i < b->type_errors_count; i++)
+        err_set(err, ERR_INVALID, "%s\n  %.*s", err->text, STR_ARG(b->type_errors[i]));
+    return false;
 }

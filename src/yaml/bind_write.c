@@ -104,11 +104,8 @@ static int entry_cmp(const void *a, const void *b)
 /* A copy in the order of go-yaml, to be freed. */
 static void *in_key_order(const void *entries, size_t n, size_t size)
 {
-    void *sorted = mem_alloc_array(n, size);
-    if (n) {
-        memcpy(sorted, entries, n * size);
-        qsort(sorted, n, size, entry_cmp);
-    }
+    void *sorted = mem_dup(entries, n * size);
+    qsort(sorted, n, size, entry_cmp);
     return sorted;
 }
 

@@ -166,12 +166,13 @@ static bool copy_text(struct composer *c, struct str s, struct str *out)
 static bool copy_tag(struct composer *c, const yaml_char_t *tag, struct str *out)
 {
     struct str s = str_c((const char *)tag);
+    if (!tag)
+        return true;
     if (!str_starts(s, TAG_PREFIX))
         return copy_text(c, s, out);
-    struct str rest = str_from(s, TAG_PREFIX.n);
     struct buf b = { 0 };
     buf_c(&b, "!!");
-    buf_str(&b, rest);
+    buf_str(&b, str_from(s, TAG_PREFIX.n));
     bool ok = copy_text(c, buf_view(&b), out);
     buf_deinit(&b);
     return ok;
@@ -186,6 +187,18 @@ static bool remember_anchor(struct composer *c, const yaml_char_t *anchor, struc
         return false;
     (void)map_put(&c->anchors, name, n);
     return true;
+}
+
+/* The node that begins with the next event; NULL if that is the end of a sequence instead. */
+static bool compose_next(struct composer *c, struct composed **out)
+{
+    yaml_event_t ev;
+    *out = NULL;
+    if (!next_event(c, &ev))
+        return false;
+    bool ok = ev.type == YAML_SEQUENCE_END_EVENT || compose(c, &ev, out);
+    yaml_event_delete(&ev);
+    return ok;
 }
 
 static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct composed **out)
@@ -203,16 +216,7 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
     return count_alias(c, add_steps(n->steps, 1));
 }
 
-static int base64_value(char ch)
-{
-    if (ch >= 'A' && ch <= 'Z')
-        return ch - 'A';
-    if (ch >= 'a' && ch <= 'z')
-        return ch - 'a' + 26;
-    if (ascii_is_digit(ch))
-        return ch - '0' + 52;
-    return ch == '+' ? 62 : ch == '/' ? 63 : -1;
-}
+static const struct str base64_digits = STR_INIT("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
 
 /* Standard base64 with padding; line breaks are skipped, as Go's decoder does. */
 static bool decode_base64(struct str s, struct buf *out)
@@ -223,11 +227,11 @@ static bool decode_base64(struct str s, struct buf *out)
         char ch = s.p[i];
         if (ch == '\n' || ch == '\r')
             continue;
-        int v = base64_value(ch);
+        size_t v = str_find_byte(base64_digits, ch);
         if (ch == '=' && count % 4 >= 2) {
             padding++;
             v = 0;
-        } else if (v < 0 || padding) {
+        } else if (v == STR_NPOS || padding) {
             return false;
         }
         bits = bits << 6 | (uint32_t)v;
@@ -346,25 +350,18 @@ static void push_item(struct composer *c, const struct composed *key, const stru
 static bool compose_sequence(struct composer *c, const yaml_event_t *start, struct composed **out)
 {
     struct composed *n = new_node(c, start);
-    if (!n || !remember_anchor(c, start->data.sequence_start.anchor, n))
-        return false;
-    if (start->data.sequence_start.tag && !copy_tag(c, start->data.sequence_start.tag, &n->node.tag))
+    if (!n || !remember_anchor(c, start->data.sequence_start.anchor, n) ||
+        !copy_tag(c, start->data.sequence_start.tag, &n->node.tag))
         return false;
     n->node.kind = YAML_SEQUENCE;
     n->node.flow = start->data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
     n->open = true;
     size_t base = c->items_count;
     for (;;) {
-        yaml_event_t ev;
-        struct composed *child = NULL;
-        if (!next_event(c, &ev))
+        struct composed *child;
+        if (!compose_next(c, &child))
             return false;
-        bool end = ev.type == YAML_SEQUENCE_END_EVENT;
-        bool ok = end || compose(c, &ev, &child);
-        yaml_event_delete(&ev);
-        if (!ok)
-            return false;
-        if (end)
+        if (!child)
             break;
         push_item(c, NULL, child, 0);
         n->steps = add_steps(n->steps, child->steps);
@@ -446,11 +443,7 @@ static bool compose_pair(struct composer *c, struct composed *n, bool *end)
     yaml_event_delete(&ev);
     if (!ok || *end)
         return ok;
-    if (!next_event(c, &ev))
-        return false;
-    ok = compose(c, &ev, &value);
-    yaml_event_delete(&ev);
-    if (!ok)
+    if (!compose_next(c, &value))
         return false;
     if (is_merge_key(&key->node, plain))
         return merge(c, n, &value->node);
@@ -462,9 +455,8 @@ static bool compose_pair(struct composer *c, struct composed *n, bool *end)
 static bool compose_mapping(struct composer *c, const yaml_event_t *start, struct composed **out)
 {
     struct composed *n = new_node(c, start);
-    if (!n || !remember_anchor(c, start->data.mapping_start.anchor, n))
-        return false;
-    if (start->data.mapping_start.tag && !copy_tag(c, start->data.mapping_start.tag, &n->node.tag))
+    if (!n || !remember_anchor(c, start->data.mapping_start.anchor, n) ||
+        !copy_tag(c, start->data.mapping_start.tag, &n->node.tag))
         return false;
     n->node.kind = YAML_MAPPING;
     n->node.flow = start->data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
@@ -526,30 +518,23 @@ static bool check_version(struct composer *c, const yaml_event_t *start)
 static bool compose_document(struct composer *c, const struct yaml_node **root)
 {
     yaml_event_t ev;
-    for (;;) {
-        if (!next_event(c, &ev))
-            return false;
-        yaml_event_type_t type = ev.type;
-        if (type == YAML_STREAM_START_EVENT || type == YAML_DOCUMENT_START_EVENT) {
-            bool known = type == YAML_STREAM_START_EVENT || check_version(c, &ev);
-            yaml_event_delete(&ev);
-            if (!known)
-                return false;
-            continue;
-        }
-        struct composed *n = NULL;
-        bool end = type == YAML_STREAM_END_EVENT;
-        bool ok = end || compose(c, &ev, &n);
-        yaml_event_delete(&ev);
-        if (!ok || end)
-            return ok;
-        *root = &n->node;
-        break;
-    }
+    struct composed *n;
     if (!next_event(c, &ev))
+        return false;
+    yaml_event_delete(&ev);
+
+    if (!next_event(c, &ev))
+        return false;
+    bool empty = ev.type == YAML_STREAM_END_EVENT, ok = empty || check_version(c, &ev);
+    yaml_event_delete(&ev);
+    if (!ok || empty)
+        return ok;
+
+    if (!compose_next(c, &n) || !next_event(c, &ev))
         return false;
     ASSERT(ev.type == YAML_DOCUMENT_END_EVENT);
     yaml_event_delete(&ev);
+    *root = &n->node;
     return true;
 }
 

@@ -10,6 +10,7 @@
 #include "base/utf8.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <yaml.h>
 
@@ -185,31 +186,23 @@ static void emit_plain(struct yaml_emitter *e, struct str s)
 
 void yaml_emit_i64(struct yaml_emitter *e, int64_t v)
 {
-    struct buf b = { 0 };
-    buf_i64(&b, v);
-    emit_plain(e, buf_view(&b));
-    buf_deinit(&b);
+    char text[24];
+    emit_plain(e, str_of(text, (size_t)snprintf(text, sizeof text, "%lld", (long long)v)));
 }
 
 void yaml_emit_u64(struct yaml_emitter *e, uint64_t v)
 {
-    struct buf b = { 0 };
-    buf_u64(&b, v);
-    emit_plain(e, buf_view(&b));
-    buf_deinit(&b);
+    char text[24];
+    emit_plain(e, str_of(text, (size_t)(num_put_u64(text, v) - text)));
 }
 
 void yaml_emit_f64(struct yaml_emitter *e, double v)
 {
-    struct buf b = { 0 };
-    if (isnan(v))
-        buf_c(&b, ".nan");
-    else if (isinf(v))
-        buf_c(&b, v > 0 ? ".inf" : "-.inf");
+    char text[NUM_F64_MAX];
+    if (isfinite(v))
+        emit_plain(e, str_of(text, num_format_f64(text, v)));
     else
-        num_write_f64(&b, v, 'g', -1);
-    emit_plain(e, buf_view(&b));
-    buf_deinit(&b);
+        emit_plain(e, isnan(v) ? STR(".nan") : v > 0 ? STR(".inf") : STR("-.inf"));
 }
 
 void yaml_emit_bool(struct yaml_emitter *e, bool v)
@@ -237,11 +230,6 @@ static bool is_letter(rune r)
         if (r >= signs[i].from && r <= signs[i].to)
             return false;
     return true;
-}
-
-static bool is_digit(rune r)
-{
-    return r >= '0' && r <= '9';
 }
 
 /* The number that starts at s, continuing `n`; returns how many digits. Stops growing where Go's int64 would wrap. */
@@ -280,8 +268,8 @@ int yaml_key_cmp(struct str a, struct str b)
         int64_t av = 0, bv = 0;
         if ((ar == '0' || br == '0') && inside_number(a, at))
             av = bv = 1;
-        size_t ad = is_digit(ar) ? read_digits(str_from(a, at), &av) : 0;
-        size_t bd = is_digit(br) ? read_digits(str_from(b, at), &bv) : 0;
+        size_t ad = read_digits(str_from(a, at), &av);
+        size_t bd = read_digits(str_from(b, at), &bv);
         if (av != bv)
             return av < bv ? -1 : 1;
         if (ad != bd)
@@ -317,11 +305,8 @@ static int pair_cmp(const void *pa, const void *pb)
 
 static void emit_tree_map(struct yaml_emitter *e, const struct yaml_node *node)
 {
-    struct yaml_pair *sorted = mem_alloc_array(node->n, sizeof *sorted);
-    if (node->n)
-        memcpy(sorted, node->pairs, node->n * sizeof *sorted);
-    if (node->n > 1)
-        qsort(sorted, node->n, sizeof *sorted, pair_cmp);
+    struct yaml_pair *sorted = mem_dup(node->pairs, node->n * sizeof *sorted);
+    qsort(sorted, node->n, sizeof *sorted, pair_cmp);
     yaml_emit_map(e);
     for (size_t i = 0; i < node->n; i++) {
         yaml_emit_tree(e, sorted[i].key);

@@ -5,59 +5,43 @@
  * table; everything else is a string. Sexagesimal numbers are strings on purpose. */
 #include "yaml/doc.h"
 
+#include "base/clock.h"
 #include "base/num.h"
 
 #include <math.h>
 
 #define PLAIN_NUMBER_MAX 512 /* longer digit strings are texts: no int64 or float64 needs them */
 
-struct word {
-    struct str text;
+static const struct word {
+    const char *spellings[3];
     enum yaml_kind kind;
     bool b;
     double f;
+} words[] = {
+    { { "y", "Y" }, YAML_BOOL, true, 0 },
+    { { "yes", "Yes", "YES" }, YAML_BOOL, true, 0 },
+    { { "true", "True", "TRUE" }, YAML_BOOL, true, 0 },
+    { { "on", "On", "ON" }, YAML_BOOL, true, 0 },
+    { { "n", "N" }, YAML_BOOL, false, 0 },
+    { { "no", "No", "NO" }, YAML_BOOL, false, 0 },
+    { { "false", "False", "FALSE" }, YAML_BOOL, false, 0 },
+    { { "off", "Off", "OFF" }, YAML_BOOL, false, 0 },
+    { { "~" }, YAML_NULL, false, 0 },
+    { { "null", "Null", "NULL" }, YAML_NULL, false, 0 },
+    { { ".nan", ".NaN", ".NAN" }, YAML_FLOAT, false, NAN },
+    { { ".inf", ".Inf", ".INF" }, YAML_FLOAT, false, INFINITY },
+    { { "+.inf", "+.Inf", "+.INF" }, YAML_FLOAT, false, INFINITY },
+    { { "-.inf", "-.Inf", "-.INF" }, YAML_FLOAT, false, -INFINITY },
 };
 
-static const struct word words[] = {
-    { STR_INIT("y"), YAML_BOOL, true, 0 },
-    { STR_INIT("Y"), YAML_BOOL, true, 0 },
-    { STR_INIT("yes"), YAML_BOOL, true, 0 },
-    { STR_INIT("Yes"), YAML_BOOL, true, 0 },
-    { STR_INIT("YES"), YAML_BOOL, true, 0 },
-    { STR_INIT("true"), YAML_BOOL, true, 0 },
-    { STR_INIT("True"), YAML_BOOL, true, 0 },
-    { STR_INIT("TRUE"), YAML_BOOL, true, 0 },
-    { STR_INIT("on"), YAML_BOOL, true, 0 },
-    { STR_INIT("On"), YAML_BOOL, true, 0 },
-    { STR_INIT("ON"), YAML_BOOL, true, 0 },
-    { STR_INIT("n"), YAML_BOOL, false, 0 },
-    { STR_INIT("N"), YAML_BOOL, false, 0 },
-    { STR_INIT("no"), YAML_BOOL, false, 0 },
-    { STR_INIT("No"), YAML_BOOL, false, 0 },
-    { STR_INIT("NO"), YAML_BOOL, false, 0 },
-    { STR_INIT("false"), YAML_BOOL, false, 0 },
-    { STR_INIT("False"), YAML_BOOL, false, 0 },
-    { STR_INIT("FALSE"), YAML_BOOL, false, 0 },
-    { STR_INIT("off"), YAML_BOOL, false, 0 },
-    { STR_INIT("Off"), YAML_BOOL, false, 0 },
-    { STR_INIT("OFF"), YAML_BOOL, false, 0 },
-    { STR_INIT("~"), YAML_NULL, false, 0 },
-    { STR_INIT("null"), YAML_NULL, false, 0 },
-    { STR_INIT("Null"), YAML_NULL, false, 0 },
-    { STR_INIT("NULL"), YAML_NULL, false, 0 },
-    { STR_INIT(".nan"), YAML_FLOAT, false, NAN },
-    { STR_INIT(".NaN"), YAML_FLOAT, false, NAN },
-    { STR_INIT(".NAN"), YAML_FLOAT, false, NAN },
-    { STR_INIT(".inf"), YAML_FLOAT, false, INFINITY },
-    { STR_INIT(".Inf"), YAML_FLOAT, false, INFINITY },
-    { STR_INIT(".INF"), YAML_FLOAT, false, INFINITY },
-    { STR_INIT("+.inf"), YAML_FLOAT, false, INFINITY },
-    { STR_INIT("+.Inf"), YAML_FLOAT, false, INFINITY },
-    { STR_INIT("+.INF"), YAML_FLOAT, false, INFINITY },
-    { STR_INIT("-.inf"), YAML_FLOAT, false, -INFINITY },
-    { STR_INIT("-.Inf"), YAML_FLOAT, false, -INFINITY },
-    { STR_INIT("-.INF"), YAML_FLOAT, false, -INFINITY },
-};
+static const struct word *find_word(struct str text)
+{
+    for (size_t i = 0; text.n <= 5 && i < ARRAY_LEN(words); i++)
+        for (size_t k = 0; k < ARRAY_LEN(words[i].spellings); k++)
+            if (str_eq(str_c(words[i].spellings[k]), text))
+                return &words[i];
+    return NULL;
+}
 
 /* Cuts 1 to `max` digits off *s; false if there is none. */
 static bool cut_digits(struct str *s, size_t min, size_t max, int *value)
@@ -78,13 +62,6 @@ static bool cut_byte(struct str *s, char c)
     return true;
 }
 
-static int month_days(int year, int month)
-{
-    static const int days[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
-    bool leap = (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
-    return month == 2 && leap ? 29 : days[month - 1];
-}
-
 static bool parse_zone(struct str *s)
 {
     if (cut_byte(s, 'Z'))
@@ -103,7 +80,7 @@ static bool is_timestamp(struct str s)
     if (!cut_digits(&s, 4, 4, &year) || !cut_byte(&s, '-') || !cut_digits(&s, 1, 2, &month) || !cut_byte(&s, '-') ||
         !cut_digits(&s, 1, 2, &day))
         return false;
-    if (month < 1 || month > 12 || day < 1 || day > month_days(year, month))
+    if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month))
         return false;
     if (s.n == 0)
         return true;
@@ -125,51 +102,14 @@ static bool is_timestamp(struct str s)
     return (!zoned || parse_zone(&s)) && s.n == 0;
 }
 
-/* ^[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?$ */
-static bool looks_like_float(struct str s)
+/* Decimal ones only: not in hex, and not inf. */
+static void resolve_float(struct str text, struct yaml_node *out)
 {
-    size_t i = 0, whole, fraction = 0;
-    if (i < s.n && (s.p[i] == '-' || s.p[i] == '+'))
-        i++;
-    for (whole = 0; i < s.n && ascii_is_digit(s.p[i]); whole++)
-        i++;
-    if (i < s.n && s.p[i] == '.')
-        for (i++; i < s.n && ascii_is_digit(s.p[i]); fraction++)
-            i++;
-    if (whole == 0 && fraction == 0)
-        return false;
-    if (i < s.n && (s.p[i] == 'e' || s.p[i] == 'E')) {
-        i++;
-        if (i < s.n && (s.p[i] == '-' || s.p[i] == '+'))
-            i++;
-        size_t digits = 0;
-        for (; i < s.n && ascii_is_digit(s.p[i]); digits++)
-            i++;
-        if (digits == 0)
-            return false;
+    double f;
+    if (str_trim_set(text, STR("0123456789+-.eE")).n == 0 && num_parse_f64(text, &f, NULL)) {
+        out->kind = YAML_FLOAT;
+        out->f = f;
     }
-    return i == s.n;
-}
-
-static void set_int(struct yaml_node *out, int64_t v)
-{
-    out->kind = YAML_INT;
-    out->i = v;
-    out->f = (double)v;
-}
-
-static void set_uint(struct yaml_node *out, uint64_t v)
-{
-    out->kind = YAML_INT;
-    out->u = v;
-    out->is_u64 = true;
-    out->f = (double)v;
-}
-
-static void set_float(struct yaml_node *out, double v)
-{
-    out->kind = YAML_FLOAT;
-    out->f = v;
 }
 
 static void resolve_number(struct str text, struct yaml_node *out)
@@ -186,15 +126,16 @@ static void resolve_number(struct str text, struct yaml_node *out)
         if (text.p[i] != '_')
             digits[n++] = text.p[i];
     struct str plain = str_of(digits, n);
-    int64_t i;
-    uint64_t u;
-    double f;
-    if (num_parse_i64(plain, 0, &i))
-        set_int(out, i);
-    else if (num_parse_u64(plain, 0, &u))
-        set_uint(out, u);
-    else if (looks_like_float(plain) && num_parse_f64(plain, &f, NULL))
-        set_float(out, f);
+    if (num_parse_i64(plain, 0, &out->i)) {
+        out->kind = YAML_INT;
+        out->f = (double)out->i;
+    } else if (num_parse_u64(plain, 0, &out->u)) {
+        out->kind = YAML_INT;
+        out->is_u64 = true;
+        out->f = (double)out->u;
+    } else {
+        resolve_float(plain, out);
+    }
 }
 
 void yaml_resolve(struct str text, struct yaml_node *out)
@@ -208,17 +149,14 @@ void yaml_resolve(struct str text, struct yaml_node *out)
     bool number = hint == '+' || hint == '-' || ascii_is_digit(hint);
     if (!number && !str_contains(STR("yYnNtTfFoO~."), str_of(&hint, 1)))
         return;
-    if (text.n <= 5)
-        for (size_t i = 0; i < ARRAY_LEN(words); i++)
-            if (str_eq(words[i].text, text)) {
-                out->kind = words[i].kind;
-                out->b = words[i].b;
-                out->f = words[i].f;
-                return;
-            }
-    double f;
-    if (number)
+    const struct word *word = find_word(text);
+    if (word) {
+        out->kind = word->kind;
+        out->b = word->b;
+        out->f = word->f;
+    } else if (number) {
         resolve_number(text, out);
-    else if (hint == '.' && num_parse_f64(text, &f, NULL))
-        set_float(out, f);
+    } else if (hint == '.') {
+        resolve_float(text, out);
+    }
 }
