@@ -1,4 +1,4 @@
-/* Regular expressions with Go's syntax in linear time: RE2 behind a C face (regex.cc is the only C++ of the project).
+/* Regular expressions with Go's syntax in linear time: RE2 behind a C face.
  *
  * What RE2 2022 and Go's regexp differ in is rewritten or refused here: (?<name>...) is accepted, \C refused, errors are
  * worded as Go words them ("error parsing regexp: missing closing ): `a(`"). Compiled programs are bounded

@@ -62,15 +62,8 @@ static bool set_multiply(struct parser *p, struct set *left, const struct set *r
         return false;
     struct set product = { 0 };
     for (size_t i = 0; i < left->n; i++)
-        for (size_t j = 0; j < right->n; j++) {
-            struct str a = left->v[i], b = right->v[j];
-            char *joined = arena_alloc(p->arena, a.n + b.n + 1);
-            if (a.n > 0)
-                memcpy(joined, a.p, a.n);
-            if (b.n > 0)
-                memcpy(joined + a.n, b.p, b.n);
-            set_add(p, &product, str_of(joined, a.n + b.n));
-        }
+        for (size_t j = 0; j < right->n; j++)
+            set_add(p, &product, arena_concat(p->arena, (const struct str[]){ left->v[i], right->v[j] }, 2));
     *left = product;
     return true;
 }
@@ -93,11 +86,8 @@ static bool parse_class(struct parser *p, struct set *out)
                 return false;
             p->pos += 2;
         }
-        for (char c = low; c <= high; c++) {
-            char *one = arena_alloc(p->arena, 2);
-            one[0] = c;
-            set_add(p, out, str_of(one, 1));
-        }
+        for (char c = low; c <= high; c++)
+            set_add(p, out, arena_str(p->arena, str_of(&c, 1)));
     }
     if (p->pos >= p->text.n || !any)
         return false;

@@ -96,18 +96,17 @@ static bool check_utf8(struct checker *c, struct str s)
     return true;
 }
 
-static void push_operand(struct checker *c, uint32_t weight)
-{
-    struct level *l = &c->stack[c->depth];
-    if (l->has_operand && l->top_weight > l->weight)
-        l->weight = l->top_weight;
-    l->top_weight = weight;
-    l->has_operand = true;
-}
-
 static uint32_t level_weight(const struct level *l)
 {
     return l->has_operand && l->top_weight > l->weight ? l->top_weight : l->weight;
+}
+
+static void push_operand(struct checker *c, uint32_t weight)
+{
+    struct level *l = &c->stack[c->depth];
+    l->weight = level_weight(l);
+    l->top_weight = weight;
+    l->has_operand = true;
 }
 
 static bool open_group(struct checker *c)
@@ -195,34 +194,13 @@ static bool read_escape(struct checker *c, rune *value)
             *value = *value * 8 + (rune)(c->text.p[c->pos++] - '0');
         return true;
     }
-    switch (r) {
-    case 'x': {
-        bool good;
-        if (!read_hex(c, value, &good))
-            return false;
-        return good || fail_from(c, "invalid escape sequence", from);
-    }
-    case 'a':
-        *value = '\a';
-        return true;
-    case 'f':
-        *value = '\f';
-        return true;
-    case 'n':
-        *value = '\n';
-        return true;
-    case 'r':
-        *value = '\r';
-        return true;
-    case 't':
-        *value = '\t';
-        return true;
-    case 'v':
-        *value = '\v';
-        return true;
-    default:
-        return fail_from(c, "invalid escape sequence", from);
-    }
+    size_t letter = r < 128 ? str_find_byte(STR("afnrtv"), (char)r) : STR_NPOS;
+    bool good = letter != STR_NPOS;
+    if (good)
+        *value = (rune)"\a\f\n\r\t\v"[letter];
+    else if (r == 'x' && !read_hex(c, value, &good))
+        return false;
+    return good || fail_from(c, "invalid escape sequence", from);
 }
 
 /* Long names of general categories: Go takes them in any case and spelling since 1.25, RE2 does not. */
@@ -276,11 +254,8 @@ static bool read_class_name(struct checker *c, size_t from, struct str *name)
         return true;
     struct str rest = str_from(c->text, from);
     size_t end = str_find_byte(rest, '}');
-    if (end == STR_NPOS) {
-        if (!check_utf8(c, rest))
-            return false;
-        return regex_syntax_error(c->err, "invalid character class range", rest);
-    }
+    if (end == STR_NPOS)
+        return check_utf8(c, rest) && regex_syntax_error(c->err, "invalid character class range", rest);
     *name = str_sub(rest, 3, end - 3);
     c->pos = from + end + 1;
     return check_utf8(c, *name);
@@ -402,11 +377,8 @@ static bool read_named_group(struct checker *c, size_t skip)
 {
     struct str rest = str_from(c->text, c->pos);
     size_t end = str_find_byte(rest, '>');
-    if (end == STR_NPOS) {
-        if (!check_utf8(c, rest))
-            return false;
-        return regex_syntax_error(c->err, "invalid named capture", rest);
-    }
+    if (end == STR_NPOS)
+        return check_utf8(c, rest) && regex_syntax_error(c->err, "invalid named capture", rest);
     struct str name = str_sub(rest, skip, end - skip);
     if (!check_utf8(c, name))
         return false;
@@ -557,33 +529,17 @@ static bool read_backslash(struct checker *c)
 {
     size_t from = c->pos;
     char letter = peek(c, 1);
-    switch (letter) {
-    case 'C':
-        c->pos += 2;
-        return fail_from(c, "invalid escape sequence", from);
-    case 'Q':
+    rune r;
+    if (letter == 'Q')
         return read_quoted(c);
-    case 'p':
-    case 'P':
-        if (!read_unicode_class(c, false))
-            return false;
+    if (letter == 'p' || letter == 'P') {
         push_operand(c, 1);
-        return true;
-    case 'A':
-    case 'b':
-    case 'B':
-    case 'z':
-        c->pos += 2;
-        break;
-    default:
-        if (is_perl_class(letter)) {
-            c->pos += 2;
-        } else {
-            rune r;
-            if (!read_escape(c, &r))
-                return false;
-        }
+        return read_unicode_class(c, false);
     }
+    if (letter == 'A' || letter == 'b' || letter == 'B' || letter == 'z' || is_perl_class(letter))
+        c->pos += 2;
+    else if (!read_escape(c, &r)) /* which knows no \C */
+        return false;
     buf_str(c->out, str_sub(c->text, from, c->pos - from));
     push_operand(c, 1);
     return true;
