@@ -4,11 +4,12 @@
  * with the configuration, or with the failed attempt to load one. */
 #include "model/config_types.h"
 
+#include "model/config_int.h"
 #include "model/duration.h"
 
 /* ---- Durations ---- */
 
-static void emit_buf(struct yaml_emitter *e, struct buf *b)
+void config_emit_take(struct yaml_emitter *e, struct buf *b)
 {
     yaml_emit_str(e, buf_view(b));
     buf_deinit(b);
@@ -24,10 +25,10 @@ static void duration_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     duration_write(&b, *(const int64_t *)value);
-    emit_buf(e, &b);
+    config_emit_take(e, &b);
 }
 
-static bool i64_is_zero(const void *value)
+bool config_i64_is_zero(const void *value)
 {
     return *(const int64_t *)value == 0;
 }
@@ -45,7 +46,7 @@ static void opt_duration_emit(struct yaml_emitter *e, const void *value)
     duration_emit(e, &((const struct opt_i64 *)value)->v);
 }
 
-static bool opt_is_zero(const void *value)
+bool config_opt_is_zero(const void *value)
 {
     return !((const struct opt_i64 *)value)->set;
 }
@@ -60,26 +61,26 @@ static void go_duration_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     go_duration_write(&b, *(const int64_t *)value);
-    emit_buf(e, &b);
+    config_emit_take(e, &b);
 }
 
 const struct bind_scalar duration_scalar = {
     .size = sizeof(int64_t),
     .parse = duration_read,
     .emit = duration_emit,
-    .is_zero = i64_is_zero,
+    .is_zero = config_i64_is_zero,
 };
 const struct bind_scalar opt_duration_scalar = {
     .size = sizeof(struct opt_i64),
     .parse = opt_duration_read,
     .emit = opt_duration_emit,
-    .is_zero = opt_is_zero,
+    .is_zero = config_opt_is_zero,
 };
 const struct bind_scalar go_duration_scalar = {
     .size = sizeof(int64_t),
     .parse = go_ns_read,
     .emit = go_duration_emit,
-    .is_zero = i64_is_zero,
+    .is_zero = config_i64_is_zero,
 };
 
 /* ---- Matchers ---- */
@@ -170,7 +171,7 @@ static void matchers_emit(struct yaml_emitter *e, const void *value)
     for (size_t i = 0; i < ms->n; i++) {
         struct buf b = { 0 };
         matcher_write(&b, &ms->v[i]);
-        emit_buf(e, &b);
+        config_emit_take(e, &b);
     }
     yaml_emit_list_end(e);
 }
@@ -241,12 +242,6 @@ static enum bind_result match_re_compile(struct binding *b, const struct yaml_no
     return BIND_OK;
 }
 
-static bool match_re_is_null(const struct yaml_node *node, struct str key)
-{
-    const struct yaml_node *value = yaml_get(node, key);
-    return value && bind_is_null(value);
-}
-
 static enum bind_result match_re_read(struct binding *b, const struct yaml_node *node, void *out)
 {
     struct match_map *m = out;
@@ -260,7 +255,8 @@ static enum bind_result match_re_read(struct binding *b, const struct yaml_node 
         struct err err = { 0 };
         struct str name = m->texts.v[i].key;
         struct str value = arena_printf(b->arena, "^(?:%.*s)$", STR_ARG(m->texts.v[i].value));
-        if (label_name_is_classic(name) && match_re_is_null(node, name))
+        const struct yaml_node *written = yaml_get(node, name);
+        if (label_name_is_classic(name) && written && bind_is_null(written))
             return bind_fail(b, node, "invalid regexp value for %s", bind_quote(name).text);
         if (!add_match(b, m, MATCH_RE, name, value, &err))
             return bind_fail(b, node, "%s", err.text);

@@ -10,27 +10,6 @@ enum { NS_PER_MS = 1000000 };
 #define MS_PER_DAY INT64_C(86400000)
 #define NS_LIMIT   (UINT64_C(1) << 63)
 
-static bool fail_quoted(struct err *err, const char *before, struct str text)
-{
-    struct buf quoted = { 0 };
-    go_quote(&quoted, text);
-    err_set(err, ERR_INVALID, "%s%s", before, quoted.p);
-    buf_deinit(&quoted);
-    return false;
-}
-
-static bool fail_unit(struct err *err, struct str unit, struct str text)
-{
-    struct buf quoted = { 0 };
-    buf_c(&quoted, "unknown unit ");
-    go_quote(&quoted, unit);
-    buf_c(&quoted, " in duration ");
-    go_quote(&quoted, text);
-    err_set(err, ERR_INVALID, "%s", quoted.p);
-    buf_deinit(&quoted);
-    return false;
-}
-
 static const struct duration_unit {
     const char *name;
     int64_t ms;
@@ -40,6 +19,11 @@ static const struct duration_unit {
     { "h", 3600000, false },         { "m", 60000, false },         { "s", 1000, false },
     { "ms", 1, false },
 };
+
+static bool not_valid(struct str text, struct err *err)
+{
+    return err_set(err, ERR_INVALID, "not a valid duration string: %s", go_quoted(text).text);
+}
 
 bool duration_parse(struct str text, int64_t *ms, struct err *err)
 {
@@ -53,21 +37,21 @@ bool duration_parse(struct str text, int64_t *ms, struct err *err)
         while (n < rest.n && ascii_is_digit(rest.p[n]))
             n++;
         if (!num_parse_u64(str_sub(rest, 0, n), 10, &v))
-            return fail_quoted(err, "not a valid duration string: ", text);
+            return not_valid(text, err);
         rest = str_from(rest, n);
         for (n = 0; n < rest.n && !ascii_is_digit(rest.p[n]);)
             n++;
         struct str unit = str_sub(rest, 0, n);
         rest = str_from(rest, n);
         if (n == 0)
-            return fail_quoted(err, "not a valid duration string: ", text);
+            return not_valid(text, err);
         size_t u = 0;
         while (u < ARRAY_LEN(duration_units) && !str_eq(unit, str_c(duration_units[u].name)))
             u++;
         if (u == ARRAY_LEN(duration_units))
-            return fail_unit(err, unit, text);
+            return err_set(err, ERR_INVALID, "unknown unit %s in duration %s", go_quoted(unit).text, go_quoted(text).text);
         if (u < units_from)
-            return fail_quoted(err, "not a valid duration string: ", text);
+            return not_valid(text, err);
         units_from = u + 1;
         uint64_t unit_ns = (uint64_t)duration_units[u].ms * NS_PER_MS;
         if (v > NS_LIMIT / unit_ns || (total_ns += v * unit_ns) >= NS_LIMIT)
@@ -106,34 +90,16 @@ void duration_write(struct buf *b, int64_t ms)
     }
 }
 
-static bool fail_go(struct err *err, const char *what, struct str unit, struct str text)
-{
-    struct buf quoted = { 0 };
-    buf_printf(&quoted, "time: %s ", what);
-    if (unit.n > 0) {
-        go_time_quote(&quoted, unit);
-        buf_c(&quoted, " in duration ");
-    }
-    go_time_quote(&quoted, text);
-    err_set(err, ERR_INVALID, "%s", quoted.p);
-    buf_deinit(&quoted);
-    return false;
-}
-
 static bool parse_go(struct str text, bool long_units, int64_t *ns, struct err *err)
 {
     struct str unit = STR_EMPTY;
-    switch (go_duration_read(text, long_units, ns, &unit)) {
-    case GO_DURATION_OK:
-        return true;
-    case GO_DURATION_INVALID:
-        break;
-    case GO_DURATION_NO_UNIT:
-        return fail_go(err, "missing unit in duration", STR_EMPTY, text);
-    case GO_DURATION_UNKNOWN_UNIT:
-        return fail_go(err, "unknown unit", unit, text);
-    }
-    return fail_go(err, "invalid duration", STR_EMPTY, text);
+    enum go_duration_fault fault = go_duration_read(text, long_units, ns, &unit);
+    if (fault == GO_DURATION_UNKNOWN_UNIT)
+        return err_set(err, ERR_INVALID, "time: unknown unit %s in duration %s", go_time_quoted(unit).text,
+                       go_time_quoted(text).text);
+    return fault == GO_DURATION_OK || err_set(err, ERR_INVALID, "time: %s duration %s",
+                                              fault == GO_DURATION_NO_UNIT ? "missing unit in" : "invalid",
+                                              go_time_quoted(text).text);
 }
 
 bool go_duration_parse(struct str text, int64_t *ns, struct err *err)

@@ -7,22 +7,17 @@
 
 #include "model/gotime_int.h"
 
-void go_time_quote(struct buf *b, struct str s)
+struct go_quoted go_time_quoted(struct str s)
 {
-    static const char digits[] = "0123456789abcdef";
-    buf_byte(b, '"');
-    for (size_t i = 0; i < s.n; i++) {
+    struct go_quoted q;
+    struct buf b = { .p = q.text, .capacity = sizeof q.text, .limit_bytes = sizeof q.text - 1 };
+    buf_byte(&b, '"');
+    for (size_t i = 0; i < s.n && !b.overflow; i++) {
         unsigned char c = (unsigned char)s.p[i];
-        if (c >= 128 || c < ' ') {
-            char hex[4] = { '\\', 'x', digits[c >> 4], digits[c & 15] };
-            buf_append(b, hex, sizeof hex);
-            continue;
-        }
-        if (c == '"' || c == '\\')
-            buf_byte(b, '\\');
-        buf_byte(b, (char)c);
+        buf_printf(&b, c >= 128 || c < ' ' ? "\\x%02x" : c == '"' || c == '\\' ? "\\%c" : "%c", c);
     }
-    buf_byte(b, '"');
+    buf_byte(&b, '"');
+    return q;
 }
 
 static const struct str month_names[] = {
@@ -51,19 +46,19 @@ static const struct row {
     enum layout_element element;
     bool no_lower_after; /* not an element if a small letter follows */
 } rows[] = {
-    { STR_INIT("January"), LAYOUT_LONG_MONTH, false },  { STR_INIT("Jan"), LAYOUT_MONTH, true },
-    { STR_INIT("Monday"), LAYOUT_LONG_WEEKDAY, false }, { STR_INIT("Mon"), LAYOUT_WEEKDAY, true },
-    { STR_INIT("MST"), LAYOUT_ZONE_NAME, false },       { STR_INIT("01"), LAYOUT_ZERO_MONTH, false },
-    { STR_INIT("02"), LAYOUT_ZERO_DAY, false },         { STR_INIT("03"), LAYOUT_ZERO_HOUR12, false },
-    { STR_INIT("04"), LAYOUT_ZERO_MINUTE, false },      { STR_INIT("05"), LAYOUT_ZERO_SECOND, false },
-    { STR_INIT("06"), LAYOUT_YEAR, false },             { STR_INIT("002"), LAYOUT_ZERO_YEARDAY, false },
-    { STR_INIT("15"), LAYOUT_HOUR, false },             { STR_INIT("1"), LAYOUT_NUM_MONTH, false },
-    { STR_INIT("2006"), LAYOUT_LONG_YEAR, false },      { STR_INIT("2"), LAYOUT_DAY, false },
+    { STR_INIT("January"), LAYOUT_MONTH_NAME, false },  { STR_INIT("Jan"), LAYOUT_MONTH_NAME, true },
+    { STR_INIT("Monday"), LAYOUT_WEEKDAY_NAME, false }, { STR_INIT("Mon"), LAYOUT_WEEKDAY_NAME, true },
+    { STR_INIT("MST"), LAYOUT_ZONE_NAME, false },       { STR_INIT("01"), LAYOUT_MONTH, false },
+    { STR_INIT("02"), LAYOUT_DAY, false },              { STR_INIT("03"), LAYOUT_HOUR12, false },
+    { STR_INIT("04"), LAYOUT_MINUTE, false },           { STR_INIT("05"), LAYOUT_SECOND, false },
+    { STR_INIT("06"), LAYOUT_YEAR, false },             { STR_INIT("002"), LAYOUT_YEARDAY, false },
+    { STR_INIT("15"), LAYOUT_HOUR, false },             { STR_INIT("1"), LAYOUT_MONTH, false },
+    { STR_INIT("2006"), LAYOUT_YEAR, false },           { STR_INIT("2"), LAYOUT_DAY, false },
     { STR_INIT("_2006"), LAYOUT_END, false }, /* an underscore, then the year: see layout_at() */
-    { STR_INIT("_2"), LAYOUT_UNDER_DAY, false },        { STR_INIT("__2"), LAYOUT_UNDER_YEARDAY, false },
+    { STR_INIT("_2"), LAYOUT_DAY, false },              { STR_INIT("__2"), LAYOUT_YEARDAY, false },
     { STR_INIT("3"), LAYOUT_HOUR12, false },            { STR_INIT("4"), LAYOUT_MINUTE, false },
     { STR_INIT("5"), LAYOUT_SECOND, false },            { STR_INIT("PM"), LAYOUT_PM, false },
-    { STR_INIT("pm"), LAYOUT_PM_LOWER, false },
+    { STR_INIT("pm"), LAYOUT_PM, false },
 };
 
 /* Forms of an offset behind '-' or 'Z', in the order Go tries them. */
@@ -221,68 +216,40 @@ static void write_fraction(struct buf *b, const struct layout_chunk *chunk, int3
 static void write_element(struct buf *b, const struct layout_chunk *chunk, const struct civil *c,
                           const struct zone_offset *o)
 {
-    int hour12 = c->hour % 12 == 0 ? 12 : c->hour % 12;
+    size_t width = chunk->text.n, letters = width == 3 ? 3 : SIZE_MAX;
     switch (chunk->element) {
     case LAYOUT_END:
         break;
-    case LAYOUT_LONG_MONTH:
-        buf_str(b, go_month_name(c->month));
+    case LAYOUT_MONTH_NAME:
+        buf_str(b, str_sub(go_month_name(c->month), 0, letters));
+        break;
+    case LAYOUT_WEEKDAY_NAME:
+        buf_str(b, str_sub(go_weekday_name(c->weekday), 0, letters));
         break;
     case LAYOUT_MONTH:
-        buf_str(b, str_sub(go_month_name(c->month), 0, 3));
-        break;
-    case LAYOUT_NUM_MONTH:
-    case LAYOUT_ZERO_MONTH:
-        write_int(b, c->month, chunk->element == LAYOUT_ZERO_MONTH ? 2 : 0);
-        break;
-    case LAYOUT_LONG_WEEKDAY:
-        buf_str(b, go_weekday_name(c->weekday));
-        break;
-    case LAYOUT_WEEKDAY:
-        buf_str(b, str_sub(go_weekday_name(c->weekday), 0, 3));
-        break;
-    case LAYOUT_UNDER_DAY:
-        if (c->day < 10)
-            buf_byte(b, ' ');
-        write_int(b, c->day, 0);
+        write_int(b, c->month, width);
         break;
     case LAYOUT_DAY:
-    case LAYOUT_ZERO_DAY:
-        write_int(b, c->day, chunk->element == LAYOUT_ZERO_DAY ? 2 : 0);
-        break;
-    case LAYOUT_UNDER_YEARDAY:
-        buf_fill(b, ' ', c->yearday < 10 ? 2 : c->yearday < 100);
-        write_int(b, c->yearday, 0);
-        break;
-    case LAYOUT_ZERO_YEARDAY:
-        write_int(b, c->yearday, 3);
+    case LAYOUT_YEARDAY:
+        buf_printf(b, chunk->text.p[0] == '_' ? "%*d" : "%0*d", (int)width, chunk->element == LAYOUT_DAY ? c->day : c->yearday);
         break;
     case LAYOUT_HOUR:
-        write_int(b, c->hour, 2);
+        write_int(b, c->hour, width);
         break;
     case LAYOUT_HOUR12:
-    case LAYOUT_ZERO_HOUR12:
-        write_int(b, hour12, chunk->element == LAYOUT_ZERO_HOUR12 ? 2 : 0);
+        write_int(b, c->hour % 12 == 0 ? 12 : c->hour % 12, width);
         break;
     case LAYOUT_MINUTE:
-    case LAYOUT_ZERO_MINUTE:
-        write_int(b, c->minute, chunk->element == LAYOUT_ZERO_MINUTE ? 2 : 0);
+        write_int(b, c->minute, width);
         break;
     case LAYOUT_SECOND:
-    case LAYOUT_ZERO_SECOND:
-        write_int(b, c->second, chunk->element == LAYOUT_ZERO_SECOND ? 2 : 0);
-        break;
-    case LAYOUT_LONG_YEAR:
-        write_int(b, c->year, 4);
+        write_int(b, c->second, width);
         break;
     case LAYOUT_YEAR:
-        write_int(b, c->year < 0 ? 0 : c->year % 100, 2);
+        write_int(b, width == 4 ? c->year : c->year < 0 ? 0 : c->year % 100, width);
         break;
     case LAYOUT_PM:
-        buf_c(b, c->hour >= 12 ? "PM" : "AM");
-        break;
-    case LAYOUT_PM_LOWER:
-        buf_c(b, c->hour >= 12 ? "pm" : "am");
+        buf_str(b, c->hour >= 12 ? chunk->text : layout_am(chunk));
         break;
     case LAYOUT_ZONE_NAME:
         write_zone_name(b, o);

@@ -4,8 +4,6 @@
 
 #include "model/gotime_int.h"
 
-#include <stdio.h>
-
 enum { UNSET = -1 };
 
 struct parsed {
@@ -25,31 +23,13 @@ struct parsed {
 
 static bool fail(const struct parsed *p, struct str element, struct str rest)
 {
-    struct buf text = { 0 };
-    buf_c(&text, "parsing time ");
-    go_time_quote(&text, p->text);
-    buf_c(&text, " as ");
-    go_time_quote(&text, p->layout);
-    buf_c(&text, ": cannot parse ");
-    go_time_quote(&text, rest);
-    buf_c(&text, " as ");
-    go_time_quote(&text, element);
-    err_set(p->err, ERR_INVALID, "%s", text.p);
-    buf_deinit(&text);
-    return false;
+    return err_set(p->err, ERR_INVALID, "parsing time %s as %s: cannot parse %s as %s", go_time_quoted(p->text).text,
+                   go_time_quoted(p->layout).text, go_time_quoted(rest).text, go_time_quoted(element).text);
 }
 
-static bool fail_message(const struct parsed *p, const char *message, struct str quoted)
+static bool fail_message(const struct parsed *p, const char *message, const char *more)
 {
-    struct buf text = { 0 };
-    buf_c(&text, "parsing time ");
-    go_time_quote(&text, p->text);
-    buf_c(&text, message);
-    if (quoted.n > 0)
-        go_time_quote(&text, quoted);
-    err_set(p->err, ERR_INVALID, "%s", text.p);
-    buf_deinit(&text);
-    return false;
+    return err_set(p->err, ERR_INVALID, "parsing time %s: %s%s", go_time_quoted(p->text).text, message, more);
 }
 
 static bool digit_at(struct str s, size_t at)
@@ -143,8 +123,7 @@ static bool read_year(struct parsed *p, size_t digits)
 static bool read_name(struct parsed *p, struct str (*name)(int), int first, int last, size_t length, int *v)
 {
     for (int i = first; i <= last; i++) {
-        struct str full = name(i);
-        struct str want = str_sub(full, 0, length < full.n ? length : full.n);
+        struct str want = str_sub(name(i), 0, length);
         if (p->rest.n >= want.n && str_eq_nocase(str_sub(p->rest, 0, want.n), want)) {
             p->rest = str_from(p->rest, want.n);
             *v = i;
@@ -304,51 +283,36 @@ static bool read_bounded(struct parsed *p, bool fixed, int low, int high, const 
 
 static bool read_element(struct parsed *p, const struct layout_chunk *chunk, struct str layout)
 {
-    enum layout_element e = chunk->element;
+    size_t letters = chunk->text.n == 3 ? 3 : SIZE_MAX;
+    bool fixed = str_starts(chunk->text, STR("0"));
     int ignored;
-    switch (e) {
+    switch (chunk->element) {
     case LAYOUT_END:
         return true;
-    case LAYOUT_LONG_MONTH:
-        return read_name(p, go_month_name, 1, 12, SIZE_MAX, &p->month);
+    case LAYOUT_MONTH_NAME:
+        return read_name(p, go_month_name, 1, 12, letters, &p->month);
+    case LAYOUT_WEEKDAY_NAME:
+        return read_name(p, go_weekday_name, 0, 6, letters, &ignored);
     case LAYOUT_MONTH:
-        return read_name(p, go_month_name, 1, 12, 3, &p->month);
-    case LAYOUT_NUM_MONTH:
-    case LAYOUT_ZERO_MONTH:
-        return read_bounded(p, e == LAYOUT_ZERO_MONTH, 1, 12, "month", &p->month);
-    case LAYOUT_LONG_WEEKDAY:
-        return read_name(p, go_weekday_name, 0, 6, SIZE_MAX, &ignored);
-    case LAYOUT_WEEKDAY:
-        return read_name(p, go_weekday_name, 0, 6, 3, &ignored);
-    case LAYOUT_UNDER_DAY:
-        if (str_starts(p->rest, STR(" ")))
-            p->rest = str_from(p->rest, 1);
-        return read_number(&p->rest, false, &p->day);
+        return read_bounded(p, fixed, 1, 12, "month", &p->month);
     case LAYOUT_DAY:
-    case LAYOUT_ZERO_DAY:
-        return read_number(&p->rest, e == LAYOUT_ZERO_DAY, &p->day);
-    case LAYOUT_UNDER_YEARDAY:
-    case LAYOUT_ZERO_YEARDAY:
-        return read_yearday(p, e == LAYOUT_ZERO_YEARDAY);
+        if (chunk->text.p[0] == '_' && str_starts(p->rest, STR(" ")))
+            p->rest = str_from(p->rest, 1);
+        return read_number(&p->rest, fixed, &p->day);
+    case LAYOUT_YEARDAY:
+        return read_yearday(p, fixed);
     case LAYOUT_HOUR:
         return read_bounded(p, false, 0, 23, "hour", &p->hour);
     case LAYOUT_HOUR12:
-    case LAYOUT_ZERO_HOUR12:
-        return read_bounded(p, e == LAYOUT_ZERO_HOUR12, 0, 12, "hour", &p->hour);
+        return read_bounded(p, fixed, 0, 12, "hour", &p->hour);
     case LAYOUT_MINUTE:
-    case LAYOUT_ZERO_MINUTE:
-        return read_bounded(p, e == LAYOUT_ZERO_MINUTE, 0, 59, "minute", &p->minute);
+        return read_bounded(p, fixed, 0, 59, "minute", &p->minute);
     case LAYOUT_SECOND:
-    case LAYOUT_ZERO_SECOND:
-        return read_second(p, e == LAYOUT_ZERO_SECOND, layout);
-    case LAYOUT_LONG_YEAR:
-        return read_year(p, 4);
+        return read_second(p, fixed, layout);
     case LAYOUT_YEAR:
-        return read_year(p, 2);
+        return read_year(p, chunk->text.n);
     case LAYOUT_PM:
-        return read_half(p, STR("AM"), STR("PM"));
-    case LAYOUT_PM_LOWER:
-        return read_half(p, STR("am"), STR("pm"));
+        return read_half(p, layout_am(chunk), chunk->text);
     case LAYOUT_ZONE_NAME:
         return read_zone_name(p);
     case LAYOUT_OFFSET:
@@ -367,13 +331,13 @@ static bool settle_date(struct parsed *p)
     if (p->yearday != UNSET) {
         int month = 1, day = p->yearday;
         if (day < 1 || day > 365 + year_is_leap(p->year))
-            return fail_message(p, ": day-of-year out of range", STR_EMPTY);
+            return fail_message(p, "day-of-year out of range", "");
         for (; day > days_in_month(p->year, month); month++)
             day -= days_in_month(p->year, month);
         if (p->month != UNSET && p->month != month)
-            return fail_message(p, ": day-of-year does not match month", STR_EMPTY);
+            return fail_message(p, "day-of-year does not match month", "");
         if (p->day != UNSET && p->day != day)
-            return fail_message(p, ": day-of-year does not match day", STR_EMPTY);
+            return fail_message(p, "day-of-year does not match day", "");
         p->month = month;
         p->day = day;
     }
@@ -382,55 +346,37 @@ static bool settle_date(struct parsed *p)
     if (p->day == UNSET)
         p->day = 1;
     if (p->day < 1 || p->day > days_in_month(p->year, p->month))
-        return fail_message(p, ": day out of range", STR_EMPTY);
+        return fail_message(p, "day out of range", "");
     return true;
 }
 
-static void place_in(struct go_time *out, struct wire_time t, const struct zone *zone)
-{
-    *out = (struct go_time){ .t = t, .zone = zone };
-}
-
-static void place_fixed(struct go_time *out, struct wire_time t, struct str name, int32_t offset_s)
-{
-    *out = (struct go_time){ .t = t, .fixed = true, .offset_s = offset_s, .abbreviation = name };
-}
-
 /* Which zone the civil time is in: read from the text, or looked up, or the default. */
-static void settle_zone(const struct parsed *p, const struct zone *in, struct go_time *out)
+static struct go_time settle_zone(const struct parsed *p, const struct zone *in)
 {
     struct civil c = { .year = p->year, .month = p->month, .day = p->day, .hour = p->hour,
                        .minute = p->minute, .second = p->second, .ns = p->ns };
     struct wire_time t = { civil_to_unix(&c), p->ns };
-    if (p->utc) {
-        place_in(out, t, NULL);
-        return;
-    }
+    if (p->utc)
+        return (struct go_time){ .t = t };
+
+    int32_t offset_s = p->has_offset ? p->offset_s : 0;
+    int64_t hours;
     if (p->has_offset) {
-        t.s -= p->offset_s;
+        t.s -= offset_s;
         struct zone_offset here;
         zone_at(in, t.s, &here);
-        if (here.offset_s == p->offset_s && (p->zone_name.n == 0 || str_eq(here.abbreviation, p->zone_name)))
-            place_in(out, t, in);
-        else
-            place_fixed(out, t, p->zone_name, p->offset_s);
-        return;
-    }
-    if (p->zone_name.n == 0) {
-        place_in(out, zone_from_civil(in, &c), in);
-        return;
-    }
-    int32_t offset_s = 0;
-    if (zone_lookup_abbreviation(in, p->zone_name, t.s, &offset_s)) {
+        if (here.offset_s == offset_s && (p->zone_name.n == 0 || str_eq(here.abbreviation, p->zone_name)))
+            return (struct go_time){ .t = t, .zone = in };
+    } else if (p->zone_name.n == 0) {
+        return (struct go_time){ .t = zone_from_civil(in, &c), .zone = in };
+    } else if (zone_lookup_abbreviation(in, p->zone_name, t.s, &offset_s)) {
         t.s -= offset_s;
-        place_in(out, t, in);
-        return;
-    }
-    /* An unknown abbreviation is a zone of that name without an offset; "GMT+3" has one, but moves nothing. */
-    int64_t hours = 0;
-    if (p->zone_name.n > 3 && str_starts(p->zone_name, STR("GMT")) && read_signed(str_from(p->zone_name, 3), &hours))
+        return (struct go_time){ .t = t, .zone = in };
+    } else if (str_starts(p->zone_name, STR("GMT")) && read_signed(str_from(p->zone_name, 3), &hours)) {
+        /* An unknown abbreviation is a zone of that name without an offset; "GMT+3" has one, but moves nothing. */
         offset_s = (int32_t)hours * 3600;
-    place_fixed(out, t, p->zone_name, offset_s);
+    }
+    return (struct go_time){ .t = t, .fixed = true, .offset_s = offset_s, .abbreviation = p->zone_name };
 }
 
 bool go_time_parse(struct str layout, struct str text, const struct zone *in, struct go_time *out, struct err *err)
@@ -448,22 +394,19 @@ bool go_time_parse(struct str layout, struct str text, const struct zone *in, st
             break;
         struct str before = p.rest;
         bool read = read_element(&p, &chunk, layout);
-        if (p.out_of_range != NULL) {
-            char message[64];
-            snprintf(message, sizeof message, ": %s out of range", p.out_of_range);
-            return fail_message(&p, message, STR_EMPTY);
-        }
+        if (p.out_of_range != NULL)
+            return fail_message(&p, p.out_of_range, " out of range");
         if (!read)
             return fail(&p, chunk.text, before);
     }
     if (p.rest.n > 0)
-        return fail_message(&p, ": extra text: ", p.rest);
+        return fail_message(&p, "extra text: ", go_time_quoted(p.rest).text);
     if (p.pm && p.hour < 12)
         p.hour += 12;
     else if (p.am && p.hour == 12)
         p.hour = 0;
     if (!settle_date(&p))
         return false;
-    settle_zone(&p, in, out);
+    *out = settle_zone(&p, in);
     return true;
 }

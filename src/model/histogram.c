@@ -24,7 +24,7 @@ bool float_histogram_is_stale(const struct float_histogram *h)
 
 /* Copies */
 
-static const void *copy_array(struct arena *a, const void *from, size_t count, size_t size)
+static void *copy_array(struct arena *a, const void *from, size_t count, size_t size)
 {
     if (count == 0)
         return NULL;
@@ -33,20 +33,12 @@ static const void *copy_array(struct arena *a, const void *from, size_t count, s
     return to;
 }
 
-static double *copy_doubles(struct arena *a, const double *from, size_t count)
-{
-    double *to = count > 0 ? arena_alloc_array(a, count, sizeof *to) : NULL;
-    if (count > 0)
-        memcpy(to, from, count * sizeof *to);
-    return to;
-}
-
 static struct float_side copy_side(struct arena *a, const struct float_side *s)
 {
     return (struct float_side){
         .spans = copy_array(a, s->spans, s->spans_count, sizeof *s->spans),
         .spans_count = s->spans_count,
-        .buckets = copy_doubles(a, s->buckets, s->buckets_count),
+        .buckets = copy_array(a, s->buckets, s->buckets_count, sizeof *s->buckets),
         .buckets_count = s->buckets_count,
     };
 }
@@ -62,13 +54,10 @@ void float_histogram_copy(struct arena *a, const struct float_histogram *h, stru
 
 static struct int_side copy_int_side(struct arena *a, const struct int_side *s)
 {
-    int64_t *deltas = s->deltas_count > 0 ? arena_alloc_array(a, s->deltas_count, sizeof *deltas) : NULL;
-    if (s->deltas_count > 0)
-        memcpy(deltas, s->deltas, s->deltas_count * sizeof *deltas);
     return (struct int_side){
         .spans = copy_array(a, s->spans, s->spans_count, sizeof *s->spans),
         .spans_count = s->spans_count,
-        .deltas = deltas,
+        .deltas = copy_array(a, s->deltas, s->deltas_count, sizeof *s->deltas),
         .deltas_count = s->deltas_count,
     };
 }
@@ -116,12 +105,12 @@ void float_histogram_from_int(struct arena *a, const struct int_histogram *h, st
 
 /* Checks of outside data */
 
-static bool check_spans(const struct histogram_span *spans, size_t count, size_t buckets, bool first_too,
-                        uint64_t *reach, struct err *err)
+static bool check_spans(const struct float_side *s, bool first_too, uint64_t *reach, struct err *err)
 {
+    const struct histogram_span *spans = s->spans;
     uint64_t needed = 0;
     *reach = 0;
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < s->spans_count; i++) {
         if (spans[i].offset < 0 && (i > 0 || first_too))
             return err_set(err, ERR_INVALID,
                            "span number %zu with offset %d: histogram has a span whose offset is negative", i + 1,
@@ -129,11 +118,11 @@ static bool check_spans(const struct histogram_span *spans, size_t count, size_t
         needed += spans[i].length;
         *reach += (uint64_t)(spans[i].offset < 0 ? 0 : spans[i].offset) + spans[i].length;
     }
-    if (needed != buckets)
+    if (needed != s->buckets_count)
         return err_set(err, ERR_INVALID,
                        "spans need %llu buckets, have %zu buckets: histogram spans specify different number of "
                        "buckets than provided",
-                       (unsigned long long)needed, buckets);
+                       (unsigned long long)needed, s->buckets_count);
     return true;
 }
 
@@ -156,54 +145,57 @@ static bool check_bounds(const double *bounds, size_t count, struct err *err)
     return true;
 }
 
-/* What both forms have in common; the counts are each form's own. */
-struct layout {
-    int32_t schema;
-    double zero_threshold;
-    bool has_zero_count;
-    const struct histogram_span *positive, *negative;
-    size_t positive_spans, positive_buckets, negative_spans, negative_buckets;
-    const double *bounds;
-    size_t bounds_count;
-};
+/* What both forms have in common, as a float histogram without arrays of buckets: the counts are each form's own. */
+static struct float_histogram layout_of(const struct int_histogram *h)
+{
+    return (struct float_histogram){
+        .schema = h->schema,
+        .zero_threshold = h->zero_threshold,
+        .zero_count = (double)h->zero_count,
+        .positive = { h->positive.spans, h->positive.spans_count, NULL, h->positive.deltas_count },
+        .negative = { h->negative.spans, h->negative.spans_count, NULL, h->negative.deltas_count },
+        .custom_values = h->custom_values,
+        .custom_values_count = h->custom_values_count,
+    };
+}
 
-static bool check_custom(const struct layout *l, struct err *err)
+static bool check_custom(const struct float_histogram *h, struct err *err)
 {
     uint64_t reach;
-    if (!check_bounds(l->bounds, l->bounds_count, err) ||
-        !check_spans(l->positive, l->positive_spans, l->positive_buckets, true, &reach, err))
+    if (!check_bounds(h->custom_values, h->custom_values_count, err) ||
+        !check_spans(&h->positive, true, &reach, err))
         return err_wrap(err, "custom buckets");
-    if (l->bounds_count + 1 < reach)
+    if (h->custom_values_count + 1 < reach)
         return err_set(err, ERR_INVALID,
                        "custom buckets: only %zu custom bounds defined which is insufficient to cover total span "
                        "length of %llu: histogram custom bounds are too few",
-                       l->bounds_count, (unsigned long long)reach);
-    if (l->has_zero_count)
+                       h->custom_values_count, (unsigned long long)reach);
+    if (h->zero_count != 0)
         return err_set(err, ERR_INVALID, "custom buckets: must have zero count of 0");
-    if (l->zero_threshold != 0)
+    if (h->zero_threshold != 0)
         return err_set(err, ERR_INVALID, "custom buckets: must have zero threshold of 0");
-    if (l->negative_spans > 0)
+    if (h->negative.spans_count > 0)
         return err_set(err, ERR_INVALID, "custom buckets: must not have negative spans");
-    if (l->negative_buckets > 0)
+    if (h->negative.buckets_count > 0)
         return err_set(err, ERR_INVALID, "custom buckets: must not have negative buckets");
     return true;
 }
 
-static bool check_layout(const struct layout *l, struct err *err)
+static bool check_layout(const struct float_histogram *h, struct err *err)
 {
     uint64_t reach;
-    if (l->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        return check_custom(l, err);
-    if (!histogram_schema_is_exponential(l->schema))
+    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
+        return check_custom(h, err);
+    if (!histogram_schema_is_exponential(h->schema))
         return err_set(err, ERR_INVALID,
                        "histogram has an invalid schema, which must be between %d and %d for exponential buckets, "
                        "or %d for custom buckets, got schema %d",
-                       HISTOGRAM_SCHEMA_MIN, HISTOGRAM_SCHEMA_MAX, HISTOGRAM_SCHEMA_CUSTOM, l->schema);
-    if (!check_spans(l->positive, l->positive_spans, l->positive_buckets, false, &reach, err))
+                       HISTOGRAM_SCHEMA_MIN, HISTOGRAM_SCHEMA_MAX, HISTOGRAM_SCHEMA_CUSTOM, h->schema);
+    if (!check_spans(&h->positive, false, &reach, err))
         return err_wrap(err, "positive side");
-    if (!check_spans(l->negative, l->negative_spans, l->negative_buckets, false, &reach, err))
+    if (!check_spans(&h->negative, false, &reach, err))
         return err_wrap(err, "negative side");
-    if (l->bounds_count > 0)
+    if (h->custom_values_count > 0)
         return err_set(err, ERR_INVALID, "histogram with exponential schema must not have custom bounds");
     return true;
 }
@@ -221,21 +213,8 @@ static bool check_counts(const struct float_side *s, const char *side, struct er
 
 bool float_histogram_check(const struct float_histogram *h, struct err *err)
 {
-    struct layout l = {
-        .schema = h->schema,
-        .zero_threshold = h->zero_threshold,
-        .has_zero_count = h->zero_count != 0,
-        .positive = h->positive.spans,
-        .positive_spans = h->positive.spans_count,
-        .positive_buckets = h->positive.buckets_count,
-        .negative = h->negative.spans,
-        .negative_spans = h->negative.spans_count,
-        .negative_buckets = h->negative.buckets_count,
-        .bounds = h->custom_values,
-        .bounds_count = h->custom_values_count,
-    };
     /* The count is not held against the sum of the buckets: rounding would make liars of honest histograms. */
-    if (!check_layout(&l, err) || !check_counts(&h->negative, "negative", err))
+    if (!check_layout(h, err) || !check_counts(&h->negative, "negative", err))
         return false;
     if (h->zero_count < 0)
         return err_set(err, ERR_INVALID,
@@ -262,21 +241,9 @@ static bool check_deltas(const struct int_side *s, const char *side, uint64_t *t
 
 bool int_histogram_check(const struct int_histogram *h, struct err *err)
 {
-    struct layout l = {
-        .schema = h->schema,
-        .zero_threshold = h->zero_threshold,
-        .has_zero_count = h->zero_count != 0,
-        .positive = h->positive.spans,
-        .positive_spans = h->positive.spans_count,
-        .positive_buckets = h->positive.deltas_count,
-        .negative = h->negative.spans,
-        .negative_spans = h->negative.spans_count,
-        .negative_buckets = h->negative.deltas_count,
-        .bounds = h->custom_values,
-        .bounds_count = h->custom_values_count,
-    };
+    const struct float_histogram layout = layout_of(h);
     uint64_t total = h->zero_count;
-    if (!check_layout(&l, err) || !check_deltas(&h->negative, "negative", &total, err) ||
+    if (!check_layout(&layout, err) || !check_deltas(&h->negative, "negative", &total, err) ||
         !check_deltas(&h->positive, "positive", &total, err))
         return false;
     bool not_counted = isnan(h->sum); /* NaN observations are counted, but in no bucket */
@@ -360,12 +327,6 @@ static void fill_bucket(const struct float_histogram *h, const struct float_side
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     b->lower_inclusive = custom ? index == 0 : b->lower < 0;
     b->upper_inclusive = custom || b->upper > 0;
-}
-
-static void fill_zero_bucket(const struct float_histogram *h, struct histogram_bucket *b)
-{
-    *b = (struct histogram_bucket){ .lower = -h->zero_threshold, .upper = h->zero_threshold, .lower_inclusive = true,
-                                    .upper_inclusive = true, .count = h->zero_count };
 }
 
 void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h, bool descending)
@@ -458,7 +419,8 @@ bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b)
                 return true;
         } else if (w->h->zero_count > 0 && !w->side_open) {
             w->side_open = true;
-            fill_zero_bucket(w->h, b);
+            *b = (struct histogram_bucket){ .lower = -w->h->zero_threshold, .upper = w->h->zero_threshold,
+                                            .lower_inclusive = true, .upper_inclusive = true, .count = w->h->zero_count };
             return true;
         }
     }
@@ -472,17 +434,18 @@ static bool same_bits(double a, double b)
     return f64_bits(a) == f64_bits(b);
 }
 
-static bool same_bounds(const double *a, size_t a_count, const double *b, size_t b_count)
+bool same_bounds(const struct float_histogram *a, const struct float_histogram *b)
 {
-    if (a_count != b_count)
+    if (a->custom_values_count != b->custom_values_count)
         return false;
-    for (size_t i = 0; i < a_count; i++)
-        if (a[i] != b[i])
+    for (size_t i = 0; i < a->custom_values_count; i++)
+        if (a->custom_values[i] != b->custom_values[i])
             return false;
     return true;
 }
 
-static bool same_side(const struct float_side *a, const struct float_side *b)
+/* The sides say which buckets there are; what is in them, doubles or deltas, is compared by its bits. */
+static bool same_side(const struct float_side *a, const void *in_a, const struct float_side *b, const void *in_b)
 {
     struct side_cursor x = side_start(a->spans, a->spans_count, a->buckets_count);
     struct side_cursor y = side_start(b->spans, b->spans_count, b->buckets_count);
@@ -492,7 +455,8 @@ static bool same_side(const struct float_side *a, const struct float_side *b)
             return false;
         if (!more)
             return true;
-        if (x.index != y.index || !same_bits(a->buckets[x.bucket], b->buckets[y.bucket]))
+        if (x.index != y.index ||
+            memcmp((const uint64_t *)in_a + x.bucket, (const uint64_t *)in_b + y.bucket, sizeof(uint64_t)) != 0)
             return false;
     }
 }
@@ -500,32 +464,18 @@ static bool same_side(const struct float_side *a, const struct float_side *b)
 bool float_histogram_eq(const struct float_histogram *a, const struct float_histogram *b)
 {
     return a->schema == b->schema && same_bits(a->count, b->count) && same_bits(a->sum, b->sum) &&
-           a->zero_threshold == b->zero_threshold && same_bits(a->zero_count, b->zero_count) &&
-           same_bounds(a->custom_values, a->custom_values_count, b->custom_values, b->custom_values_count) &&
-           same_side(&a->positive, &b->positive) && same_side(&a->negative, &b->negative);
-}
-
-static bool same_int_side(const struct int_side *a, const struct int_side *b)
-{
-    struct side_cursor x = side_start(a->spans, a->spans_count, a->deltas_count);
-    struct side_cursor y = side_start(b->spans, b->spans_count, b->deltas_count);
-    for (;;) {
-        bool more = side_next(&x);
-        if (more != side_next(&y))
-            return false;
-        if (!more)
-            return true;
-        if (x.index != y.index || a->deltas[x.bucket] != b->deltas[y.bucket])
-            return false;
-    }
+           a->zero_threshold == b->zero_threshold && same_bits(a->zero_count, b->zero_count) && same_bounds(a, b) &&
+           same_side(&a->positive, a->positive.buckets, &b->positive, b->positive.buckets) &&
+           same_side(&a->negative, a->negative.buckets, &b->negative, b->negative.buckets);
 }
 
 bool int_histogram_eq(const struct int_histogram *a, const struct int_histogram *b)
 {
+    const struct float_histogram x = layout_of(a), y = layout_of(b);
     return a->schema == b->schema && a->count == b->count && same_bits(a->sum, b->sum) &&
-           a->zero_threshold == b->zero_threshold && a->zero_count == b->zero_count &&
-           same_bounds(a->custom_values, a->custom_values_count, b->custom_values, b->custom_values_count) &&
-           same_int_side(&a->positive, &b->positive) && same_int_side(&a->negative, &b->negative);
+           a->zero_threshold == b->zero_threshold && a->zero_count == b->zero_count && same_bounds(&x, &y) &&
+           same_side(&x.positive, a->positive.deltas, &y.positive, b->positive.deltas) &&
+           same_side(&x.negative, a->negative.deltas, &y.negative, b->negative.deltas);
 }
 
 size_t float_histogram_size(const struct float_histogram *h)

@@ -20,6 +20,8 @@ struct side_cursor {
 struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count, size_t buckets_count);
 bool side_next(struct side_cursor *c);
 
+bool same_bounds(const struct float_histogram *a, const struct float_histogram *b); /* the custom ones */
+
 /* a + b without undefined overflow: indexes of damaged data wrap. */
 static inline int32_t index_add(int32_t a, int32_t b)
 {

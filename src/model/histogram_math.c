@@ -209,16 +209,6 @@ static void merge(struct arena *a, struct sparse *x, const struct sparse *y, dou
 
 /* Custom bounds */
 
-static bool bounds_eq(const struct float_histogram *h, const struct float_histogram *other)
-{
-    if (h->custom_values_count != other->custom_values_count)
-        return false;
-    for (size_t i = 0; i < h->custom_values_count; i++)
-        if (h->custom_values[i] != other->custom_values[i])
-            return false;
-    return true;
-}
-
 struct bounds {
     const double *v;
     size_t n;
@@ -328,7 +318,7 @@ static void add_custom(struct arena *a, struct float_histogram *h, struct float_
 {
     struct sparse x = to_sparse(a, &h->positive, lost != NULL ? &lost->positive : NULL);
     struct sparse y = to_sparse(a, &other->positive, NULL);
-    if (!bounds_eq(h, other)) {
+    if (!same_bounds(h, other)) {
         notes->bounds_reconciled = true;
         struct bounds common = common_bounds(a, h, other);
         map_to_bounds(&x, h, common, lost != NULL);
@@ -357,7 +347,7 @@ static bool combine(struct arena *a, struct float_histogram *h, struct float_his
     add_totals(h, lost, other, sign);
     bool same = h->schema == other->schema && h->zero_threshold == other->zero_threshold &&
                 same_spans(&h->positive, &other->positive) && same_spans(&h->negative, &other->negative) &&
-                (!custom || bounds_eq(h, other));
+                (!custom || same_bounds(h, other));
     if (same) {
         add_to(&h->zero_count, lost != NULL ? &lost->zero_count : NULL, sign * other->zero_count);
         add_side(&h->positive, lost != NULL ? &lost->positive : NULL, &other->positive, sign);
@@ -569,7 +559,7 @@ static bool custom_shrank(struct arena *scratch, const struct float_histogram *c
                           const struct float_histogram *prev)
 {
     struct sparse x = to_sparse(scratch, &cur->positive, NULL), y = to_sparse(scratch, &prev->positive, NULL);
-    if (!bounds_eq(cur, prev)) {
+    if (!same_bounds(cur, prev)) {
         struct bounds common = common_bounds(scratch, cur, prev);
         map_to_bounds(&x, cur, common, false);
         map_to_bounds(&y, prev, common, false);

@@ -2,19 +2,9 @@
  * that a present but empty list contains nothing, and the compiled form that borrows the rows' ranges. */
 #include "model/interval_config.h"
 
+#include "model/config_int.h"
+
 /* ---- Ranges ---- */
-
-static void emit_buf(struct yaml_emitter *e, struct buf *b)
-{
-    yaml_emit_str(e, buf_view(b));
-    buf_deinit(b);
-}
-
-static bool range_is_zero(const void *value)
-{
-    const struct interval_range *r = value;
-    return r->begin == 0 && r->end == 0;
-}
 
 static bool weekdays_read(struct binding *b, struct str text, void *out, struct err *err)
 {
@@ -44,39 +34,35 @@ static void weekdays_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     interval_write_weekdays(&b, *(const struct interval_range *)value);
-    emit_buf(e, &b);
+    config_emit_take(e, &b);
 }
 
 static void numbers_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     interval_write_numbers(&b, *(const struct interval_range *)value);
-    emit_buf(e, &b);
+    config_emit_take(e, &b);
 }
 
 static const struct bind_scalar weekdays_scalar = {
     .size = sizeof(struct interval_range),
     .parse = weekdays_read,
     .emit = weekdays_emit,
-    .is_zero = range_is_zero,
 };
 static const struct bind_scalar days_scalar = {
     .size = sizeof(struct interval_range),
     .parse = days_read,
     .emit = numbers_emit,
-    .is_zero = range_is_zero,
 };
 static const struct bind_scalar months_scalar = {
     .size = sizeof(struct interval_range),
     .parse = months_read,
     .emit = numbers_emit,
-    .is_zero = range_is_zero,
 };
 static const struct bind_scalar years_scalar = {
     .size = sizeof(struct interval_range),
     .parse = years_read,
     .emit = numbers_emit,
-    .is_zero = range_is_zero,
 };
 
 /* ---- times ---- */
@@ -89,8 +75,6 @@ static const struct bind time_fields[] = {
 static bool time_check(struct binding *b, void *object, struct err *err)
 {
     struct interval_time_config *t = object;
-    if (t->start_time.n == 0 || t->end_time.n == 0)
-        return err_set(err, ERR_INVALID, "both start and end times must be provided");
     (void)b;
     return interval_parse_times(t->start_time, t->end_time, &t->range, err);
 }
@@ -100,7 +84,7 @@ static void emit_minute(struct yaml_emitter *e, struct str key, int64_t minute)
     struct buf b = { 0 };
     interval_write_minute(&b, minute);
     yaml_emit_str(e, key);
-    emit_buf(e, &b);
+    config_emit_take(e, &b);
 }
 
 static bool time_emit(struct yaml_emitter *e, const void *object)
@@ -139,16 +123,9 @@ static enum bind_result location_read(struct binding *b, const struct yaml_node 
     return BIND_OK;
 }
 
-static void location_emit(struct yaml_emitter *e, const void *value)
-{
-    struct str name = *(const struct str *)value;
-    yaml_emit_str(e, name);
-}
-
 static const struct bind_scalar location_scalar = {
     .size = sizeof(struct str),
     .parse_node = location_read,
-    .emit = location_emit,
 };
 
 static const struct bind interval_fields[] = {

@@ -1,7 +1,7 @@
 /* Matchers as values, and the rules that decide which of the two parsers has the last word.
  *
  *   M1  re is set exactly for =~ and !~.
- *   M2  A list that a parser failed on holds no regex: parsers clean up, callers never see half a list. */
+ *   M2  A list that a parser failed on holds no regex: callers never see half a list. */
 #include "model/matcher.h"
 
 #include "base/mem.h"
@@ -33,8 +33,7 @@ bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct s
 
 void matcher_deinit(struct matcher *m)
 {
-    if (m->re != NULL)
-        regex_release(m->re);
+    regex_release(m->re);
     *m = (struct matcher){ 0 };
 }
 
@@ -49,80 +48,82 @@ bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str na
     return regex_spend(&list->effort, m.re, err);
 }
 
-static void suggest(struct arena *a, const struct matchers *ms, struct str *suggestion)
+static void write_list(struct buf *b, const struct matchers *ms)
 {
-    struct buf text = { 0 };
     for (size_t i = 0; i < ms->n; i++) {
         if (i > 0)
-            buf_byte(&text, ',');
-        matcher_write(&text, &ms->v[i]);
+            buf_byte(b, ',');
+        matcher_write(b, &ms->v[i]);
     }
-    *suggestion = arena_str_take(a, &text);
 }
 
-/* Both parsers have run; keeps one of the two results and gives the other back. */
-static bool choose(struct arena *a, bool utf8_ok, struct matchers *utf8, const struct err *utf8_err, bool classic_ok,
-                   struct matchers *classic, const struct err *classic_err, struct matchers *out,
-                   struct matcher_notice *notice, struct err *err)
+static struct str suggest(struct arena *a, const struct matchers *ms)
 {
+    struct buf text = { 0 };
+    write_list(&text, ms);
+    return arena_str_take(a, &text);
+}
+
+/* On failure *out is empty and nothing is held. */
+static bool parse_with(matcher_parser *parser, struct arena *a, struct str text, bool one, struct matchers *out, struct err *err)
+{
+    struct matcher_list list = { .arena = a };
+    bool ok = parser(&list, text, one, err);
+    if (!ok)
+        matchers_deinit(&list.ms);
+    *out = list.ms;
+    return ok;
+}
+
+static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool one, struct matchers *out,
+                  struct matcher_notice *notice, struct err *err)
+{
+    if (notice != NULL)
+        *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
+    *out = (struct matchers){ 0 };
+    if (one && mode != MATCHER_CLASSIC && (str_starts(text, STR("{")) || str_ends(text, STR("}"))))
+        return err_set(err, ERR_INVALID, "unexpected open or close brace: %.*s", STR_ARG(text));
+    if (mode != MATCHER_FALLBACK)
+        return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8, a, text, one, out, err);
+
+    /* Both parsers run; one of the two results is kept and the other given back. */
+    struct matchers utf8, classic;
+    struct err utf8_err = { 0 }, classic_err = { 0 };
+    bool utf8_ok = parse_with(matchers_parse_utf8, a, text, one, &utf8, &utf8_err);
+    bool classic_ok = parse_with(matchers_parse_classic, a, text, one, &classic, &classic_err);
     if (!utf8_ok && !classic_ok) {
-        *err = *classic_err;
+        *err = classic_err;
         return false;
     }
-    bool disagreement = utf8_ok && classic_ok && !matchers_eq(utf8, classic);
+
+    bool disagreement = utf8_ok && classic_ok && !matchers_eq(&utf8, &classic);
     if (notice != NULL) {
         notice->disagreement = disagreement;
         notice->classic_used = !utf8_ok;
         if (!utf8_ok) {
-            notice->utf8_err = *utf8_err;
-            suggest(a, classic, &notice->suggestion);
+            notice->utf8_err = utf8_err;
+            notice->suggestion = suggest(a, &classic);
         }
     }
     bool take_classic = !utf8_ok || disagreement;
-    *out = take_classic ? *classic : *utf8;
-    matchers_deinit(take_classic ? utf8 : classic);
+    *out = take_classic ? classic : utf8;
+    matchers_deinit(take_classic ? &utf8 : &classic);
     return true;
 }
 
 bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matchers *out,
                     struct matcher_notice *notice, struct err *err)
 {
-    if (notice != NULL)
-        *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
-    *out = (struct matchers){ 0 };
-    if (mode == MATCHER_CLASSIC)
-        return matchers_parse_classic(a, text, out, err);
-    if (mode == MATCHER_UTF8)
-        return matchers_parse_utf8(a, text, out, err);
-    struct matchers utf8 = { 0 }, classic = { 0 };
-    struct err utf8_err = { 0 }, classic_err = { 0 };
-    bool utf8_ok = matchers_parse_utf8(a, text, &utf8, &utf8_err);
-    bool classic_ok = matchers_parse_classic(a, text, &classic, &classic_err);
-    return choose(a, utf8_ok, &utf8, &utf8_err, classic_ok, &classic, &classic_err, out, notice, err);
+    return parse(a, mode, text, false, out, notice, err);
 }
 
 bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matcher *out,
                    struct matcher_notice *notice, struct err *err)
 {
-    if (notice != NULL)
-        *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
-    *out = (struct matcher){ 0 };
-    if (mode == MATCHER_CLASSIC)
-        return matcher_parse_classic(a, text, out, err);
-    if (str_starts(text, STR("{")) || str_ends(text, STR("}")))
-        return err_set(err, ERR_INVALID, "unexpected open or close brace: %.*s", STR_ARG(text));
-    if (mode == MATCHER_UTF8)
-        return matcher_parse_utf8(a, text, out, err);
-    struct matcher utf8 = { 0 }, classic = { 0 };
-    struct err utf8_err = { 0 }, classic_err = { 0 };
-    bool utf8_ok = matcher_parse_utf8(a, text, &utf8, &utf8_err);
-    bool classic_ok = matcher_parse_classic(a, text, &classic, &classic_err);
-    struct matchers one_utf8 = { &utf8, utf8_ok }, one_classic = { &classic, classic_ok }, chosen;
-    if (!choose(a, utf8_ok, &one_utf8, &utf8_err, classic_ok, &one_classic, &classic_err, &chosen, notice, err))
-        return false;
-    ASSERT(chosen.n == 1);
-    *out = chosen.v[0];
-    return true;
+    struct matchers ms;
+    bool ok = parse(a, mode, text, true, &ms, notice, err);
+    *out = ok ? ms.v[0] : (struct matcher){ 0 };
+    return ok;
 }
 
 static struct str put_text(char **to, struct str s)
@@ -274,10 +275,6 @@ void matcher_write(struct buf *b, const struct matcher *m)
 void matchers_write(struct buf *b, const struct matchers *ms)
 {
     buf_byte(b, '{');
-    for (size_t i = 0; i < ms->n; i++) {
-        if (i > 0)
-            buf_byte(b, ',');
-        matcher_write(b, &ms->v[i]);
-    }
+    write_list(b, ms);
     buf_byte(b, '}');
 }

@@ -3,19 +3,10 @@
 #include "base/utf8.h"
 #include "model/matcher_int.h"
 
-/* The white space of regular expressions' \s: not the vertical tab. */
-static bool is_space(char c)
-{
-    return c == ' ' || c == '\t' || c == '\n' || c == '\f' || c == '\r';
-}
-
+/* Without the white space of regular expressions' \s: not the vertical tab. */
 static struct str trim(struct str s)
 {
-    while (s.n > 0 && is_space(s.p[0]))
-        s = str_from(s, 1);
-    while (s.n > 0 && is_space(s.p[s.n - 1]))
-        s.n--;
-    return s;
+    return str_trim_set(s, STR(" \t\n\f\r"));
 }
 
 static bool take_name(struct str *rest, struct str *name)
@@ -93,15 +84,6 @@ static bool parse_one(struct matcher_list *list, struct str text, struct err *er
            matcher_list_add(list, op, arena_str(list->arena, name), value, err);
 }
 
-bool matcher_parse_classic(struct arena *a, struct str text, struct matcher *out, struct err *err)
-{
-    struct matcher_list list = { .arena = a };
-    if (!parse_one(&list, text, err))
-        return false;
-    *out = list.ms.v[0];
-    return true;
-}
-
 /* The next piece before a comma outside quotes; *last at the end of the text. */
 static struct str take_piece(struct str *rest, bool *last)
 {
@@ -130,16 +112,6 @@ static struct str take_piece(struct str *rest, bool *last)
     return *rest;
 }
 
-static struct str trim_unicode(struct str s)
-{
-    size_t size;
-    while (s.n > 0 && rune_is_white_space(utf8_decode(s, &size)))
-        s = str_from(s, size);
-    while (s.n > 0 && rune_is_white_space(utf8_decode_last(s, &size)))
-        s.n -= size;
-    return s;
-}
-
 static struct str repaired(struct arena *a, struct str text)
 {
     if (utf8_valid(text))
@@ -149,29 +121,21 @@ static struct str repaired(struct arena *a, struct str text)
     return arena_str_take(a, &valid);
 }
 
-bool matchers_parse_classic(struct arena *a, struct str text, struct matchers *out, struct err *err)
+bool matchers_parse_classic(struct matcher_list *list, struct str text, bool one, struct err *err)
 {
-    struct matcher_list list = { .arena = a };
-    struct str rest = repaired(a, text);
+    if (one)
+        return parse_one(list, text, err);
+    struct str rest = repaired(list->arena, text);
     if (str_starts(rest, STR("{")))
         rest = str_from(rest, 1);
     if (str_ends(rest, STR("}")))
         rest.n--;
-    *out = (struct matchers){ 0 };
-    bool ok = true, last = false;
-    while (ok && !last) {
+
+    for (bool last = false;;) {
         struct str piece = take_piece(&rest, &last);
-        if (last) {
-            piece = trim_unicode(piece);
-            if (piece.n == 0)
-                break;
-        }
-        ok = parse_one(&list, piece, err);
+        if (last)
+            return utf8_trim(piece).n == 0 || parse_one(list, utf8_trim(piece), err);
+        if (!parse_one(list, piece, err))
+            return false;
     }
-    if (!ok) {
-        matchers_deinit(&list.ms);
-        return false;
-    }
-    *out = list.ms;
-    return true;
 }

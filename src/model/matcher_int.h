@@ -14,11 +14,9 @@ struct matcher_list {
 MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name, struct str value,
                                  struct err *err);
 
-/* On failure *out is empty and nothing is held. */
-MUST_CHECK bool matchers_parse_classic(struct arena *a, struct str text, struct matchers *out, struct err *err);
-MUST_CHECK bool matcher_parse_classic(struct arena *a, struct str text, struct matcher *out, struct err *err);
-MUST_CHECK bool matchers_parse_utf8(struct arena *a, struct str text, struct matchers *out, struct err *err);
-MUST_CHECK bool matcher_parse_utf8(struct arena *a, struct str text, struct matcher *out, struct err *err);
+/* A list, or with `one` exactly one matcher, into an empty list, which after an error is only to be released. */
+typedef bool matcher_parser(struct matcher_list *list, struct str text, bool one, struct err *err);
+MUST_CHECK matcher_parser matchers_parse_classic, matchers_parse_utf8;
 
 /* White space (Unicode) or one of {}!=~,\"'` : ends an unquoted text, and makes a name be printed quoted. */
 bool matcher_rune_is_reserved(uint32_t r);

@@ -3,7 +3,7 @@
 #include "regex/regex.h"
 #include "wire/pb.h"
 
-static const enum match_op ops[] = { MATCH_EQ, MATCH_NE, MATCH_RE, MATCH_NRE };
+_Static_assert(MATCH_EQ == 0 && MATCH_NE == 1 && MATCH_RE == 2 && MATCH_NRE == 3, "operators have the numbers of the message");
 
 bool matcher_message_read(struct str message, struct matcher *m, struct err *err)
 {
@@ -19,9 +19,9 @@ bool matcher_message_read(struct str message, struct matcher *m, struct err *err
     }
     if (pb.failed)
         return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
-    if (type >= ARRAY_LEN(ops))
+    if (type > MATCH_NRE)
         return err_set(err, ERR_INVALID, "invalid matcher type");
-    *m = (struct matcher){ .op = ops[type], .name = name, .value = value };
+    *m = (struct matcher){ .op = (enum match_op)type, .name = name, .value = value };
     if (m->op == MATCH_EQ || m->op == MATCH_NE)
         return true;
     m->re = regex_compile(value, REGEX_ANCHORED | REGEX_DOTALL, err); /* as PromQL has it, where they come from */
@@ -31,10 +31,7 @@ bool matcher_message_read(struct str message, struct matcher *m, struct err *err
 void matcher_message_write(struct buf *b, uint32_t number, const struct matcher *m)
 {
     size_t at = pb_begin(b, number);
-    uint64_t type = 0;
-    while (ops[type] != m->op)
-        type++;
-    pb_write_u64(b, 1, type);
+    pb_write_u64(b, 1, m->op);
     pb_write_str(b, 2, m->name);
     pb_write_str(b, 3, m->value);
     pb_end(b, at);

@@ -18,7 +18,7 @@ struct token {
     struct place from, to;
 };
 struct parser {
-    struct matcher_list list;
+    struct matcher_list *list;
     struct str text;
     struct place at;
     bool open; /* an opening brace was there */
@@ -126,9 +126,7 @@ static bool peek(const struct parser *p, struct token *t)
 
 static bool suffix(const struct parser *p, const char *what)
 {
-    char cause[ERR_TEXT_MAX];
-    memcpy(cause, p->err->text, sizeof cause);
-    return err_set(p->err, ERR_INVALID, "%s: %s", cause, what);
+    return err_set(p->err, ERR_INVALID, "%s: %s", p->err->text, what);
 }
 
 static bool expect_peek(const struct parser *p, unsigned kinds, struct token *t)
@@ -155,17 +153,13 @@ static bool unquote(struct parser *p, const struct token *t, struct str *out)
 {
     struct str text = token_text(p, t);
     if (t->kind == TOKEN_UNQUOTED) {
-        *out = arena_str(p->list.arena, text);
+        *out = arena_str(p->list->arena, text);
         return true;
     }
     struct buf plain = { 0 };
     bool ok = go_unquote(&plain, text, false) && utf8_valid(buf_view(&plain));
-    if (ok)
-        *out = arena_str(p->list.arena, buf_view(&plain));
-    else
-        lex_error(p, t, "invalid input");
-    buf_deinit(&plain);
-    return ok;
+    *out = arena_str_take(p->list->arena, &plain);
+    return ok || lex_error(p, t, "invalid input");
 }
 
 static bool parse_matcher(struct parser *p)
@@ -183,7 +177,7 @@ static bool parse_matcher(struct parser *p)
         return suffix(p, "expected label value");
     if (!unquote(p, &t, &value))
         return false;
-    if (!matcher_list_add(&p->list, op, name, value, p->err))
+    if (!matcher_list_add(p->list, op, name, value, p->err))
         return err_wrap(p->err, "failed to create matcher");
     return true;
 }
@@ -254,33 +248,14 @@ static bool parse(struct parser *p)
     return parse_close(p) && parse_end(p);
 }
 
-bool matchers_parse_utf8(struct arena *a, struct str text, struct matchers *out, struct err *err)
+bool matchers_parse_utf8(struct matcher_list *list, struct str text, bool one, struct err *err)
 {
-    struct parser p = { .list.arena = a, .text = text, .err = err };
-    *out = (struct matchers){ 0 };
+    struct parser p = { .list = list, .text = text, .err = err };
     struct err saved = *err; /* err stays untouched on success: looking for a brace may set it */
-    if (!parse(&p)) {
-        matchers_deinit(&p.list.ms);
+    if (!parse(&p))
         return false;
-    }
     *err = saved;
-    *out = p.list.ms;
-    return true;
-}
-
-bool matcher_parse_utf8(struct arena *a, struct str text, struct matcher *out, struct err *err)
-{
-    struct matchers ms;
-    if (!matchers_parse_utf8(a, text, &ms, err))
-        return false;
-    if (ms.n == 1) {
-        *out = ms.v[0];
-        return true;
-    }
-    if (ms.n == 0)
-        err_set(err, ERR_INVALID, "no matchers");
-    else
-        err_set(err, ERR_INVALID, "expected 1 matcher, found %zu", ms.n);
-    matchers_deinit(&ms);
-    return false;
+    if (one && list->ms.n == 0)
+        return err_set(err, ERR_INVALID, "no matchers");
+    return !one || list->ms.n == 1 || err_set(err, ERR_INVALID, "expected 1 matcher, found %zu", list->ms.n);
 }

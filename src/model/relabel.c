@@ -11,7 +11,6 @@
 #include "base/utf8.h"
 #include "crypto/hash.h"
 
-#include <stdio.h>
 #include <unicase.h>
 
 enum { GROUPS_MAX = 16, GROWTH = 8 };
@@ -30,15 +29,6 @@ struct str relabel_action_text(enum relabel_action a)
     return action_texts[a];
 }
 
-static bool fail_quoted(struct err *err, const char *before, struct str text, const char *after)
-{
-    struct buf quoted = { 0 };
-    go_quote(&quoted, text);
-    err_set(err, ERR_INVALID, "%s%s%s", before, quoted.p, after);
-    buf_deinit(&quoted);
-    return false;
-}
-
 bool relabel_action_parse(struct str text, enum relabel_action *a, struct err *err)
 {
     for (size_t i = 0; i < ARRAY_LEN(action_texts); i++)
@@ -46,7 +36,7 @@ bool relabel_action_parse(struct str text, enum relabel_action *a, struct err *e
             *a = (enum relabel_action)i;
             return true;
         }
-    return fail_quoted(err, "unknown relabel action ", text, "");
+    return err_set(err, ERR_INVALID, "unknown relabel action %s", go_quoted(text).text);
 }
 
 /* Preparing */
@@ -99,19 +89,17 @@ static bool needs_target(enum relabel_action a)
 static bool check_names(const struct relabel_rule *r, struct err *err)
 {
     struct str action = action_texts[r->action];
-    char after[64];
     if (needs_target(r->action)) {
         bool template = r->action == RELABEL_REPLACE && has_variable(r->target_label);
-        snprintf(after, sizeof after, " is invalid 'target_label' for %.*s action", STR_ARG(action));
         if (!(template ? template_is_valid(r, r->target_label) : name_is_valid(r, r->target_label)))
-            return fail_quoted(err, "", r->target_label, after);
+            return err_set(err, ERR_INVALID, "%s is invalid 'target_label' for %s action", go_quoted(r->target_label).text,
+                           action.p);
     }
     bool no_replacement = needs_target(r->action) && r->action != RELABEL_REPLACE && r->action != RELABEL_HASHMOD;
     if (no_replacement && !str_eq(r->replacement, STR("$1")))
         return err_set(err, ERR_INVALID, "'replacement' can not be set for %.*s action", STR_ARG(action));
-    snprintf(after, sizeof after, " is invalid 'replacement' for %.*s action", STR_ARG(action));
     if (r->action == RELABEL_LABELMAP && !template_is_valid(r, r->replacement))
-        return fail_quoted(err, "", r->replacement, after);
+        return err_set(err, ERR_INVALID, "%s is invalid 'replacement' for %s action", go_quoted(r->replacement).text, action.p);
     return true;
 }
 

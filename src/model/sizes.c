@@ -3,6 +3,7 @@
 #include "model/sizes.h"
 
 #include "base/num.h"
+#include "model/config_int.h"
 
 struct unit {
     struct str name;
@@ -108,13 +109,7 @@ static void size_emit(struct yaml_emitter *e, const void *value)
 {
     struct buf b = { 0 };
     size_write(&b, *(const int64_t *)value);
-    yaml_emit_str(e, buf_view(&b));
-    buf_deinit(&b);
-}
-
-static bool size_is_zero(const void *value)
-{
-    return *(const int64_t *)value == 0;
+    config_emit_take(e, &b);
 }
 
 static bool opt_size_read(struct binding *b, struct str text, void *out, struct err *err)
@@ -130,20 +125,15 @@ static void opt_size_emit(struct yaml_emitter *e, const void *value)
     size_emit(e, &((const struct opt_i64 *)value)->v);
 }
 
-static bool opt_size_is_zero(const void *value)
-{
-    return !((const struct opt_i64 *)value)->set;
-}
-
 const struct bind_scalar size_scalar = {
     .size = sizeof(int64_t),
     .parse = size_read,
     .emit = size_emit,
-    .is_zero = size_is_zero,
+    .is_zero = config_i64_is_zero,
 };
 const struct bind_scalar opt_size_scalar = {
     .size = sizeof(struct opt_i64),
     .parse = opt_size_read,
     .emit = opt_size_emit,
-    .is_zero = opt_size_is_zero,
+    .is_zero = config_opt_is_zero,
 };

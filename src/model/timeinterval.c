@@ -46,13 +46,8 @@ static bool read_integer(struct str text, int64_t *v, struct err *err)
     bool all_digits = digits.n > 0;
     for (size_t i = 0; i < digits.n; i++)
         all_digits = all_digits && ascii_is_digit(digits.p[i]);
-    struct buf message = { 0 };
-    buf_c(&message, "strconv.Atoi: parsing ");
-    go_quote(&message, text);
-    buf_c(&message, all_digits ? ": value out of range" : ": invalid syntax");
-    err_set(err, ERR_INVALID, "%s", message.p);
-    buf_deinit(&message);
-    return false;
+    return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: %s", go_quoted(text).text,
+                   all_digits ? "value out of range" : "invalid syntax");
 }
 
 static bool read_weekday(struct str text, int64_t *v, struct err *err)
@@ -95,8 +90,7 @@ static bool parse_lower(struct str text, read_member *read, struct interval_rang
         r->end = r->begin;
         return true;
     }
-    struct str more;
-    if (str_split(&rest, ':', &more))
+    if (str_split(&rest, ':', &tail))
         return err_set(err, ERR_INVALID, "couldn't parse range %.*s, invalid format", STR_ARG(text));
     return read(head, &r->begin, err) && read(tail, &r->end, err);
 }
@@ -141,13 +135,6 @@ bool interval_parse_days_of_month(struct str text, struct interval_range *r, str
     return true;
 }
 
-/* In the words of a configuration; empty outside 1..12. */
-static void month_text(struct buf *b, int64_t month)
-{
-    if (month >= 1 && month <= 12)
-        lower(b, go_month_name((int)month));
-}
-
 bool interval_parse_months(struct str text, struct interval_range *r, struct err *err)
 {
     if (!parse_range(text, read_month, r, err))
@@ -156,9 +143,9 @@ bool interval_parse_months(struct str text, struct interval_range *r, struct err
         return true;
     struct buf message = { 0 };
     buf_c(&message, "end month ");
-    month_text(&message, r->end);
+    lower(&message, r->end >= 1 && r->end <= 12 ? go_month_name((int)r->end) : STR_EMPTY);
     buf_c(&message, " is before start month ");
-    month_text(&message, r->begin);
+    lower(&message, r->begin >= 1 && r->begin <= 12 ? go_month_name((int)r->begin) : STR_EMPTY);
     err_set(err, ERR_INVALID, "%s", message.p);
     buf_deinit(&message);
     return false;
@@ -174,45 +161,27 @@ bool interval_parse_years(struct str text, struct interval_range *r, struct err 
     return true;
 }
 
-static bool in_ranges(const struct interval_ranges *ranges, int64_t v)
+/* Does one of the ranges hold all from `from` to `to`? */
+static bool in_ranges(const struct interval_ranges *ranges, int64_t from, int64_t to)
 {
     if (!ranges->present)
         return true;
     for (size_t i = 0; i < ranges->n; i++)
-        if (v >= ranges->v[i].begin && v <= ranges->v[i].end)
+        if (from >= ranges->v[i].begin && to <= ranges->v[i].end)
             return true;
     return false;
-}
-
-static bool in_times(const struct interval_ranges *ranges, int64_t minute)
-{
-    if (!ranges->present)
-        return true;
-    for (size_t i = 0; i < ranges->n; i++)
-        if (minute >= ranges->v[i].begin && minute < ranges->v[i].end)
-            return true;
-    return false;
-}
-
-static int64_t clamp(int64_t v, int64_t low, int64_t high)
-{
-    return v < low ? low : v > high ? high : v;
 }
 
 static bool in_days_of_month(const struct interval_ranges *ranges, const struct civil *c)
 {
     if (!ranges->present)
         return true;
-    struct civil first = { .year = c->year, .month = c->month, .day = 1 };
-    struct civil next = { .year = c->year, .month = c->month + 1, .day = 1 };
-    int64_t length = (civil_to_unix(&next) - civil_to_unix(&first)) / 86400;
+    int length = days_in_month(c->year, c->month);
     for (size_t i = 0; i < ranges->n; i++) {
         struct interval_range r = ranges->v[i];
         int64_t begin = r.begin < 0 ? length + r.begin + 1 : r.begin;
         int64_t end = r.end < 0 ? length + r.end + 1 : r.end;
-        if (begin > length)
-            continue;
-        if (c->day >= clamp(begin, -length, length) && c->day <= clamp(end, -length, length))
+        if (c->day >= begin && c->day <= end)
             return true;
     }
     return false;
@@ -222,8 +191,10 @@ bool time_interval_contains(const struct time_interval *iv, int64_t unix_s)
 {
     struct civil c;
     zone_civil(iv->zone, (struct wire_time){ unix_s, 0 }, &c);
-    return in_times(&iv->times, c.hour * 60 + c.minute) && in_days_of_month(&iv->days_of_month, &c) &&
-           in_ranges(&iv->months, c.month) && in_ranges(&iv->weekdays, c.weekday) && in_ranges(&iv->years, c.year);
+    int minute = c.hour * 60 + c.minute;
+    return in_ranges(&iv->times, minute, minute + 1) && in_days_of_month(&iv->days_of_month, &c) &&
+           in_ranges(&iv->months, c.month, c.month) && in_ranges(&iv->weekdays, c.weekday, c.weekday) &&
+           in_ranges(&iv->years, c.year, c.year);
 }
 
 void time_interval_deinit(struct time_interval *iv)

@@ -229,8 +229,7 @@ static int64_t rule_second(const struct rule_date *d, int64_t year, int32_t offs
     } else if (d->kind == DATE_MONTH_WEEK) {
         struct civil first = { .year = year, .month = d->month, .day = 1 }, c;
         civil_from_unix(civil_to_unix(&first), 0, 0, &c);
-        struct civil next = { .year = year, .month = d->month + 1, .day = 1 };
-        int64_t length = (civil_to_unix(&next) - civil_to_unix(&first)) / DAY_S;
+        int length = days_in_month(year, d->month);
         int64_t in_month = (d->day - c.weekday + 7) % 7;
         for (int i = 1; i < d->week && in_month + 7 < length; i++)
             in_month += 7;
