@@ -97,13 +97,6 @@ static uint64_t hash_labels(struct labels ls)
     return h;
 }
 
-static void remember(struct expfmt_nhcb *n, struct str family, struct labels ls)
-{
-    buf_reset(&n->family);
-    buf_str(&n->family, family);
-    n->hash = hash_labels(ls);
-}
-
 static bool belongs(const struct expfmt_parser *p, struct labels ls)
 {
     struct str family;
@@ -131,7 +124,9 @@ static void begin(struct expfmt_nhcb *n, struct str family, struct labels ls)
     arena_reset(&n->memory);
     classic_reset(&n->histogram);
     n->exemplars_n = n->exemplar_at = 0;
-    remember(n, family, ls);
+    buf_reset(&n->family);
+    buf_str(&n->family, family);
+    n->hash = hash_labels(ls);
     v = arena_alloc_array(&n->memory, ls.n, sizeof *v);
     for (size_t i = 0; i < ls.n; i++) {
         bool is_name = str_eq(ls.v[i].name, STR("__name__"));

@@ -19,16 +19,7 @@
 #define COLON  (CLASS_NAME_START | CLASS_NAME)
 
 const uint8_t expfmt_class[256] = {
-    ['a'] = LETTER, ['b'] = LETTER, ['c'] = LETTER, ['d'] = LETTER, ['e'] = LETTER, ['f'] = LETTER, ['g'] = LETTER,
-    ['h'] = LETTER, ['i'] = LETTER, ['j'] = LETTER, ['k'] = LETTER, ['l'] = LETTER, ['m'] = LETTER, ['n'] = LETTER,
-    ['o'] = LETTER, ['p'] = LETTER, ['q'] = LETTER, ['r'] = LETTER, ['s'] = LETTER, ['t'] = LETTER, ['u'] = LETTER,
-    ['v'] = LETTER, ['w'] = LETTER, ['x'] = LETTER, ['y'] = LETTER, ['z'] = LETTER, ['A'] = LETTER, ['B'] = LETTER,
-    ['C'] = LETTER, ['D'] = LETTER, ['E'] = LETTER, ['F'] = LETTER, ['G'] = LETTER, ['H'] = LETTER, ['I'] = LETTER,
-    ['J'] = LETTER, ['K'] = LETTER, ['L'] = LETTER, ['M'] = LETTER, ['N'] = LETTER, ['O'] = LETTER, ['P'] = LETTER,
-    ['Q'] = LETTER, ['R'] = LETTER, ['S'] = LETTER, ['T'] = LETTER, ['U'] = LETTER, ['V'] = LETTER, ['W'] = LETTER,
-    ['X'] = LETTER, ['Y'] = LETTER, ['Z'] = LETTER, ['_'] = LETTER, ['0'] = DIGIT,  ['1'] = DIGIT,  ['2'] = DIGIT,
-    ['3'] = DIGIT,  ['4'] = DIGIT,  ['5'] = DIGIT,  ['6'] = DIGIT,  ['7'] = DIGIT,  ['8'] = DIGIT,  ['9'] = DIGIT,
-    [':'] = COLON,
+    ['a' ... 'z'] = LETTER, ['A' ... 'Z'] = LETTER, ['_'] = LETTER, ['0' ... '9'] = DIGIT, [':'] = COLON,
 };
 
 struct str expfmt_type_text(enum expfmt_type t)
@@ -81,21 +72,14 @@ void expfmt_parser_native(struct expfmt_parser *p, bool native, bool keep_classi
 
 /* ---- pieces ---- */
 
-static void quote_line(const struct expfmt_parser *p, size_t from, size_t to, struct buf *out)
+static struct go_quoted quote_line(const struct expfmt_parser *p, size_t from, size_t to)
 {
-    from = from > to ? to : from;
-    go_quote(out, str_of(p->text.p + from, to - from > 128 ? 128 : to - from));
+    return go_quoted(str_sub(str_sub(p->text, 0, to), from, 128));
 }
 
 bool expfmt_fail_in(const struct expfmt_parser *p, struct err *err, size_t line_start)
 {
-    struct buf text = { 0 };
-    buf_str(&text, err_text(err));
-    buf_c(&text, " while parsing: ");
-    quote_line(p, line_start, p->at, &text);
-    err_set(err, ERR_INVALID, "%.*s", STR_ARG(buf_view(&text)));
-    buf_deinit(&text);
-    return false;
+    return err_set(err, ERR_INVALID, "%s while parsing: %s", err->text, quote_line(p, line_start, p->at).text);
 }
 
 bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start, const char *what)
@@ -103,24 +87,19 @@ bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_sta
     bool ended = p->at >= p->text.n; /* the texts are read as if they ended with a line end */
     size_t end = ended ? p->text.n : p->at + 1;
     char c = ended ? '\n' : p->text.p[p->at];
-    struct buf got = { 0 }, line = { 0 };
-    go_quote(&got, str_of(&c, 1));
-    quote_line(p, line_start, end, &line);
-    err_set(err, ERR_INVALID, "%s, got %.*s (\"INVALID\") while parsing: %.*s", what, STR_ARG(buf_view(&got)),
-            STR_ARG(buf_view(&line)));
-    buf_deinit(&got);
-    buf_deinit(&line);
-    return false;
+    return err_set(err, ERR_INVALID, "%s, got %s (\"INVALID\") while parsing: %s", what, go_quoted(str_of(&c, 1)).text,
+                   quote_line(p, line_start, end).text);
 }
 
-void expfmt_push(struct expfmt_parser *p, size_t from, size_t n, bool escaped, size_t base)
+static void push_span(struct expfmt_parser *p, size_t from, size_t n, bool escaped, size_t base)
 {
     MEM_RESERVE(p->spans, p->spans_capacity, p->spans_count + 1);
     p->spans[p->spans_count++] =
         (struct expfmt_span){ .at = u32_from_size(from - base), .n = u32_from_size(n), .escaped = escaped };
 }
 
-void expfmt_unescape(struct buf *out, struct str s, bool quote)
+/* \" \\ \n undone; other backslashes stay. quote false: \" stays, too. */
+static void unescape(struct buf *out, struct str s, bool quote)
 {
     for (size_t i = 0; i < s.n; i++) {
         char c = s.p[i];
@@ -136,7 +115,9 @@ void expfmt_unescape(struct buf *out, struct str s, bool quote)
     }
 }
 
-bool expfmt_quoted(struct str text, size_t *at, bool newline, bool *escaped)
+/* A quoted string at text[at] == '"': *at moves behind it. newline: raw line ends are allowed in it. False: it does not
+ * end, or is no UTF-8 (then *at is behind it, too). */
+static bool skip_quoted(struct str text, size_t *at, bool newline, bool *escaped)
 {
     size_t i = *at + 1, from = i;
     uint8_t high = 0;
@@ -167,11 +148,11 @@ bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, str
     bool escaped;
     buf_reset(&p->scratch);
     if (from < n && p->text.p[from] == '"') {
-        if (!expfmt_quoted(p->text, &p->at, newline, &escaped))
+        if (!skip_quoted(p->text, &p->at, newline, &escaped))
             return expfmt_fail(p, err, line_start, "expected metric name after comment");
         p->family = str_of(p->text.p + from + 1, p->at - from - 2);
         if (escaped) {
-            expfmt_unescape(&p->scratch, p->family, true);
+            unescape(&p->scratch, p->family, true);
             p->family = buf_view(&p->scratch);
         }
         return true;
@@ -184,13 +165,21 @@ bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, str
     return true;
 }
 
+bool expfmt_meta(struct expfmt_parser *p, struct str text, bool quote, struct err *err)
+{
+    if (!utf8_valid(text))
+        return expfmt_refuse(err, "help text", text, " is not a valid utf8 string");
+    size_t from = p->scratch.n;
+    unescape(&p->scratch, text, quote);
+    p->meta = str_from(buf_view(&p->scratch), from);
+    if (from) /* the family's unescaped name is in scratch, too, which may have moved */
+        p->family = str_of(p->scratch.p, from);
+    return true;
+}
+
 bool expfmt_refuse(struct err *err, const char *before, struct str s, const char *behind)
 {
-    struct buf quoted = { 0 };
-    go_quote(&quoted, str_sub(s, 0, 128));
-    err_set(err, ERR_INVALID, "%s %.*s%s", before, STR_ARG(buf_view(&quoted)), behind);
-    buf_deinit(&quoted);
-    return false;
+    return err_set(err, ERR_INVALID, "%s %s%s", before, go_quoted(str_sub(s, 0, 128)).text, behind);
 }
 
 static bool float_error(struct err *err, struct str s, bool range)
@@ -209,12 +198,6 @@ bool expfmt_float(struct str s, double *v, struct err *err)
     }
     if (!num_parse_f64(s, v, &range))
         return float_error(err, s, range);
-    if (*v != *v) {
-        if (s.n && (s.p[0] == '+' || s.p[0] == '-'))
-            return float_error(err, s, false);
-        uint64_t nan = UINT64_C(0x7ff8000000000001); /* every NaN that is exposed is the ordinary one */
-        memcpy(v, &nan, sizeof nan);
-    }
     return true;
 }
 
@@ -246,7 +229,7 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     size_t from = *at;
     bool escaped = false, quoted = text.p[*at] == '"';
     if (quoted) {
-        if (!expfmt_quoted(text, at, !strict, &escaped)) {
+        if (!skip_quoted(text, at, !strict, &escaped)) {
             p->at = *at;
             return expfmt_fail(p, err, base, "expected label name");
         }
@@ -273,23 +256,19 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     p->at = *at;
     if (!equal)
         return expfmt_fail(p, err, base, "expected equal");
-    expfmt_push(p, quoted ? from + 1 : from, quoted ? name_n - 2 : name_n, escaped, base);
+    push_span(p, quoted ? from + 1 : from, quoted ? name_n - 2 : name_n, escaped, base);
     ++*at;
     skip_blanks(p, at, strict);
     from = *at;
     p->at = *at;
     if (*at >= text.n || text.p[*at] != '"')
         return expfmt_fail(p, err, base, "expected label value");
-    if (!expfmt_quoted(text, at, !strict, &escaped)) {
+    if (!skip_quoted(text, at, !strict, &escaped)) {
         if (*at == from)
             return expfmt_fail(p, err, base, "expected label value");
-        struct buf value = { 0 };
-        go_quote(&value, str_of(text.p + from, *at - from));
-        err_set(err, ERR_INVALID, "invalid UTF-8 label value: %.*s", STR_ARG(buf_view(&value)));
-        buf_deinit(&value);
-        return false;
+        return err_set(err, ERR_INVALID, "invalid UTF-8 label value: %s", go_quoted(str_sub(text, from, *at - from)).text);
     }
-    expfmt_push(p, from + 1, *at - from - 2, escaped, base);
+    push_span(p, from + 1, *at - from - 2, escaped, base);
     return true;
 }
 
@@ -370,7 +349,7 @@ static struct str span_text(struct arena *a, struct str base, struct expfmt_span
     struct buf plain = { 0 };
     if (!s.escaped)
         return raw;
-    expfmt_unescape(&plain, raw, true);
+    unescape(&plain, raw, true);
     return arena_str_take(a, &plain);
 }
 
@@ -395,13 +374,17 @@ static int by_name(const void *x, const void *y)
     return str_cmp(a->name, b->name);
 }
 
-static void sort_labels(struct label *v, size_t n)
+struct labels expfmt_sorted(struct label *v, size_t n, bool *duplicate)
 {
     bool sorted = true;
     for (size_t i = 1; sorted && i < n; i++)
         sorted = str_cmp(v[i - 1].name, v[i].name) <= 0;
     if (!sorted)
         qsort(v, n, sizeof *v, by_name);
+    *duplicate = false;
+    for (size_t i = 1; i < n; i++)
+        *duplicate |= str_eq(v[i - 1].name, v[i].name);
+    return (struct labels){ v, n };
 }
 
 /* After a hit of expfmt_next_known() the spans are those of another line. */
@@ -446,11 +429,7 @@ static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels 
         if (l.value.n || p->keep_empty)
             v[n++] = l;
     }
-    sort_labels(v, n);
-    *duplicate = false;
-    for (size_t i = 1; i < n; i++)
-        *duplicate |= str_eq(v[i - 1].name, v[i].name);
-    *out = (struct labels){ v, n };
+    *out = expfmt_sorted(v, n, duplicate);
     return true;
 }
 
@@ -468,8 +447,7 @@ static struct labels with_type_and_unit(const struct expfmt_parser *p, struct ar
         if (!labels_has(said, ls.v[i].name))
             v[n++] = ls.v[i];
     }
-    sort_labels(v, n);
-    return (struct labels){ v, n };
+    return expfmt_sorted(v, n, &(bool){ false });
 }
 
 bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate, struct err *err)
@@ -479,10 +457,13 @@ bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
         *duplicate = false;
         return true;
     }
-    bool ok = p->syntax == EXPFMT_SYNTAX_PROTOBUF ? proto_labels(p, a, out, duplicate) : text_labels(p, a, out, duplicate, err);
-    if (ok && p->type_and_unit)
+    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
+        *out = proto_labels(p, a, duplicate);
+    else if (!text_labels(p, a, out, duplicate, err))
+        return false;
+    if (p->type_and_unit)
         *out = with_type_and_unit(p, a, *out);
-    return ok;
+    return true;
 }
 
 bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err)
@@ -501,8 +482,7 @@ bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *ou
     struct label *v = arena_alloc_array(a, e.spans_count / 2 + 1, sizeof *v);
     for (size_t i = 0; ok && i + 1 < e.spans_count; i += 2)
         v[n++] = (struct label){ span_text(a, e.text, e.spans[i]), span_text(a, e.text, e.spans[i + 1]) };
-    sort_labels(v, n);
-    *out = (struct labels){ v, n };
+    *out = expfmt_sorted(v, n, &(bool){ false });
     mem_free(e.spans);
     return ok;
 }

@@ -7,7 +7,7 @@
 MUST_CHECK bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
 MUST_CHECK bool openmetrics_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
 MUST_CHECK bool proto_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
-MUST_CHECK bool proto_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate);
+struct labels proto_labels(struct expfmt_parser *p, struct arena *a, bool *duplicate);
 MUST_CHECK bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err);
 bool proto_next_exemplar(struct expfmt_parser *p);
 int64_t proto_start(struct expfmt_parser *p); /* of the current metric, in ms; 0: not said */
@@ -33,9 +33,6 @@ MUST_CHECK bool openmetrics_rest(struct expfmt_parser *p, struct err *err);
 enum { CLASS_NAME_START = 1, CLASS_NAME = 2, CLASS_LABEL_START = 4, CLASS_LABEL = 8 };
 extern const uint8_t expfmt_class[256];
 
-/* A quoted string at text[at] == '"': *at moves behind it. newline: raw line ends are allowed in it. False: it does not
- * end, or is no UTF-8 (then *at is behind it, too). */
-bool expfmt_quoted(struct str text, size_t *at, bool newline, bool *escaped);
 /* The metric name of a comment, plain or quoted, becomes p->family. newline: as above. */
 MUST_CHECK bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, struct err *err);
 /* Go's ParseFloat as the parsers take it: no hex, no underscore. */
@@ -43,9 +40,6 @@ MUST_CHECK bool expfmt_float(struct str s, double *v, struct err *err);
 /* "123.45\n", or "1.2345e+06\n" as Go writes it, at text[at]: what nearly all values are. Sets p->value and moves to the next line.
  * False, with nothing changed: it is something else, or near the end of the text. */
 bool expfmt_plain_value(struct expfmt_parser *p, size_t at);
-void expfmt_push(struct expfmt_parser *p, size_t from, size_t n, bool escaped, size_t base);
-/* \" \\ \n undone; other backslashes stay. quote false: \" stays, too (text HELP). */
-void expfmt_unescape(struct buf *out, struct str s, bool quote);
 /* `<before> "<s>"<behind>`, so that a carriage return in s is seen. Always false. */
 bool expfmt_refuse(struct err *err, const char *before, struct str s, const char *behind);
 /* `<error> while parsing: "<line until here>"`. Always false. */
@@ -53,6 +47,10 @@ bool expfmt_fail_in(const struct expfmt_parser *p, struct err *err, size_t line_
 /* `<what>, got "x" ("INVALID") while parsing: "<line until and with x>"`, x being what is next. Always false. */
 bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start, const char *what);
 
+/* Sorts v by name, and gives it as a set; *duplicate: a name is there twice. */
+struct labels expfmt_sorted(struct label *v, size_t n, bool *duplicate);
+/* The text of a HELP or UNIT, with its escapes undone, becomes p->meta. quote false: \" stays (text HELP). */
+MUST_CHECK bool expfmt_meta(struct expfmt_parser *p, struct str text, bool quote, struct err *err);
 /* The labels in braces at text[*at] == '{': pushes spans relative to `base` and sets the name if a quoted one is there.
  * strict: OpenMetrics' rules. exemplar: no quoted metric name. *at moves behind the brace. */
 MUST_CHECK bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar, struct err *err);

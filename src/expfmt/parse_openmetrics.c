@@ -50,13 +50,9 @@ static bool take_exemplar(struct expfmt_parser *p, size_t line, struct err *err)
     if (!take(p, ' ') || peek(p) != '{')
         return expfmt_fail(p, err, line, "expected label after exemplar");
     size_t from = p->at, end = p->at, spans = p->spans_count;
-    bool had_name = p->has_name;
-    struct expfmt_span name = p->name;
     if (!expfmt_braces(p, &end, from, true, true, err))
         return false;
     p->spans_count = spans; /* read again by who wants them */
-    p->has_name = had_name;
-    p->name = name;
     p->at = end;
     p->exemplar_labels = str_of(p->text.p + from, end - from);
     if (!take(p, ' '))
@@ -187,14 +183,14 @@ static bool take_metadata(struct expfmt_parser *p, enum expfmt_entry *entry, str
         return false;
     if (*entry == EXPFMT_UNIT)
         p->unit = text;
-    if (!utf8_valid(text))
-        return expfmt_refuse(err, "help text", text, " is not a valid utf8 string");
-    size_t from = p->scratch.n;
-    expfmt_unescape(&p->scratch, text, true);
-    p->meta = str_from(buf_view(&p->scratch), from);
-    if (from)
-        p->family = str_of(p->scratch.p, from);
-    return true;
+    return expfmt_meta(p, text, true, err);
+}
+
+static bool refuse_torn(const struct expfmt_parser *p, struct err *err)
+{
+    struct go_quoted got = go_quoted(str_sub(p->text, p->at, 2));
+    return err_set(err, ERR_INVALID, "expected a valid start token, got %s (\"%s\") while parsing: %s", got.text,
+                   peek(p) == '\n' ? "LINEBREAK" : "TIMESTAMP", got.text);
 }
 
 bool openmetrics_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
@@ -202,14 +198,8 @@ bool openmetrics_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct 
     static const struct str eof = STR_INIT("# EOF");
     struct str rest = str_from(p->text, p->at);
     p->entry_at = p->at;
-    if (p->torn) {
-        struct buf got = { 0 };
-        go_quote(&got, str_sub(rest, 0, 2));
-        err_set(err, ERR_INVALID, "expected a valid start token, got %.*s (\"%s\") while parsing: %.*s",
-                STR_ARG(buf_view(&got)), peek(p) == '\n' ? "LINEBREAK" : "TIMESTAMP", STR_ARG(buf_view(&got)));
-        buf_deinit(&got);
-        return false;
-    }
+    if (p->torn)
+        return refuse_torn(p, err);
     if (p->text.n == 0) { /* an empty body is a scrape without samples in any format */
         *entry = EXPFMT_END;
         return true;

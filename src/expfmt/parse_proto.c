@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "expfmt/classic_int.h"
+#include "model/sample.h"
 #include "wire/pb.h"
 #include "wire/varint.h"
 
@@ -439,16 +440,14 @@ static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h
     bool gauge = m->type == PB_GAUGE_HISTOGRAM;
     classic_count(&c, h->count_float != 0 ? h->count_float : (double)h->count);
     c.sum = h->sum;
-    for (size_t i = 0; i < h->buckets_count; i++) {
-        struct raw_bucket b;
-        if (!read_raw_bucket(h->buckets[i], &b, err)) {
-            classic_deinit(&c);
-            return false;
-        }
+    struct raw_bucket b;
+    size_t read = 0;
+    for (; read < h->buckets_count && read_raw_bucket(h->buckets[read], &b, err); read++)
         classic_bucket(&c, b.bound, b.count);
-    }
     bool ok = classic_convert(&c, &m->metric_memory, &ih, &fh);
     classic_deinit(&c);
+    if (read < h->buckets_count)
+        return false;
     if (!ok)
         return err_set(err, ERR_INVALID, "count mismatch");
     m->native_is_float = fh != NULL;
@@ -531,25 +530,32 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     }
 }
 
+/* A Timestamp. Unsigned, so that one that is damaged wraps. */
+static int64_t read_time_ms(struct str message)
+{
+    struct pb_reader r;
+    struct pb_field f;
+    uint64_t seconds = 0;
+    int64_t nanos = 0;
+    pb_reader_init(&r, message);
+    while (pb_next(&r, &f)) {
+        seconds = f.number == 1 ? f.value : seconds;
+        nanos = f.number == 2 ? pb_i64(&f) : nanos;
+    }
+    return (int64_t)(seconds * 1000 + (uint64_t)(nanos / 1000000));
+}
+
 int64_t proto_start(struct expfmt_parser *p)
 {
     static const uint32_t field_of[] = { [PB_COUNTER] = 3, [PB_SUMMARY] = 4, [PB_HISTOGRAM] = 15, [PB_GAUGE_HISTOGRAM] = 15 };
     struct expfmt_proto *m = p->proto;
-    struct pb_reader r, time;
+    struct pb_reader r;
     struct pb_field f;
     pb_reader_init(&r, m->unsearched);
     m->unsearched = STR_EMPTY;
-    while (pb_next(&r, &f)) {
-        uint64_t seconds = 0, nanos = 0;
-        if (f.number != field_of[m->type])
-            continue;
-        pb_reader_init(&time, f.bytes);
-        while (pb_next(&time, &f)) {
-            seconds = f.number == 1 ? f.value : seconds;
-            nanos = f.number == 2 ? f.value : nanos;
-        }
-        m->start = (int64_t)(seconds * 1000 + nanos / 1000000);
-    }
+    while (pb_next(&r, &f))
+        if (f.number == field_of[m->type])
+            m->start = read_time_ms(f.bytes);
     return m->start;
 }
 
@@ -578,7 +584,7 @@ static void make_series(struct expfmt_parser *p, const struct expfmt_proto *m, c
 static bool read_exemplar(struct expfmt_parser *p, struct str message)
 {
     struct pb_reader r;
-    struct pb_field f, g;
+    struct pb_field f;
     p->has_exemplar = true;
     p->exemplar_labels = message; /* decoded when asked for */
     p->exemplar_value = 0;
@@ -588,17 +594,8 @@ static bool read_exemplar(struct expfmt_parser *p, struct str message)
         if (f.number == 2) {
             p->exemplar_value = pb_f64(&f);
         } else if (f.number == 3) {
-            struct pb_reader t;
-            int64_t s = 0, ns = 0;
-            pb_reader_init(&t, f.bytes);
-            while (pb_next(&t, &g)) {
-                if (g.number == 1)
-                    s = pb_i64(&g);
-                else if (g.number == 2)
-                    ns = pb_i64(&g);
-            }
             p->exemplar_has_t = true;
-            p->exemplar_t = s * 1000 + ns / 1000000;
+            p->exemplar_t = read_time_ms(f.bytes);
         }
     }
     return !r.failed;
@@ -622,11 +619,7 @@ static void give_item(struct expfmt_parser *p, struct expfmt_proto *m, enum expf
     const struct item *i = &m->items[m->item_at++];
     *entry = i->kind == ITEM_NATIVE ? EXPFMT_HISTOGRAM : EXPFMT_SERIES;
     make_series(p, m, i);
-    p->value = i->value;
-    if (p->value != p->value && i->kind == ITEM_VALUE) {
-        uint64_t nan = UINT64_C(0x7ff8000000000001);
-        memcpy(&p->value, &nan, sizeof nan);
-    }
+    p->value = i->value != i->value ? normal_nan() : i->value;
     p->has_t = m->has_t;
     p->t = m->t;
     if (i->kind == ITEM_NATIVE && m->native_is_float)
@@ -693,23 +686,7 @@ bool proto_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *e
 
 /* ---- labels ---- */
 
-static int by_name(const void *x, const void *y)
-{
-    const struct label *a = x, *b = y;
-    return str_cmp(a->name, b->name);
-}
-
-static void finish_labels(struct label *v, size_t n, bool *duplicate, struct labels *out)
-{
-    if (n)
-        qsort(v, n, sizeof *v, by_name);
-    *duplicate = false;
-    for (size_t i = 1; i < n; i++)
-        *duplicate |= str_eq(v[i - 1].name, v[i].name);
-    *out = (struct labels){ v, n };
-}
-
-bool proto_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate)
+struct labels proto_labels(struct expfmt_parser *p, struct arena *a, bool *duplicate)
 {
     const struct expfmt_proto *m = p->proto;
     const struct item *i = &m->items[m->item_at - 1];
@@ -722,8 +699,7 @@ bool proto_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, 
     }
     if (i->extra.n)
         v[n++] = (struct label){ i->extra, arena_str(a, i->extra_value) };
-    finish_labels(v, n, duplicate, out);
-    return true;
+    return expfmt_sorted(v, n, duplicate);
 }
 
 bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err)
@@ -742,6 +718,6 @@ bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out
     }
     if (!ok || r.failed)
         return damaged(err);
-    finish_labels(v, n, &duplicate, out);
+    *out = expfmt_sorted(v, n, &duplicate);
     return true;
 }

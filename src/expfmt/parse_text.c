@@ -126,20 +126,6 @@ static struct str rest_of_line(struct expfmt_parser *p)
     return str_from(str_of(p->text.p + from, to - from), 1);
 }
 
-static bool take_help(struct expfmt_parser *p, struct err *err)
-{
-    struct str raw = rest_of_line(p);
-    if (!utf8_valid(raw))
-        return expfmt_refuse(err, "help text", raw, " is not a valid utf8 string");
-    size_t from = p->scratch.n;
-    bool family_here = from > 0; /* the family's unescaped name is in scratch, too */
-    expfmt_unescape(&p->scratch, raw, false);
-    p->meta = str_from(buf_view(&p->scratch), from);
-    if (family_here)
-        p->family = str_of(p->scratch.p, from);
-    return true;
-}
-
 static bool take_type(struct expfmt_parser *p, struct err *err)
 {
     static const struct {
@@ -168,7 +154,7 @@ static bool take_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry
     bool spaced = p->at > after;
     if (spaced && take_word(p, STR("HELP"))) {
         *entry = EXPFMT_HELP;
-        return expfmt_family(p, line, true, err) && take_help(p, err);
+        return expfmt_family(p, line, true, err) && expfmt_meta(p, rest_of_line(p), false, err);
     }
     if (spaced && take_word(p, STR("TYPE"))) {
         *entry = EXPFMT_TYPE;

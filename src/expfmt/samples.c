@@ -3,6 +3,7 @@
 
 #include "base/num.h"
 #include "base/utf8.h"
+#include "expfmt/write_int.h"
 #include "wire/pb.h"
 
 #include <math.h>
@@ -43,18 +44,6 @@ static void write_name(const struct expfmt_samples *w, struct buf *b, struct str
 
 /* ---- text ---- */
 
-static void write_escaped(struct buf *b, struct str s)
-{
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == '\\' || s.p[i] == '"')
-            buf_byte(b, '\\');
-        if (s.p[i] == '\n')
-            buf_c(b, "\\n");
-        else
-            buf_byte(b, s.p[i]);
-    }
-}
-
 /* Quoted if it is no classic one. */
 static void write_text_name(const struct expfmt_samples *w, struct str name, const char *suffix)
 {
@@ -65,14 +54,9 @@ static void write_text_name(const struct expfmt_samples *w, struct str name, con
         return;
     }
     buf_byte(w->out, '"');
-    write_escaped(w->out, name);
+    expfmt_write_escaped(w->out, name, true);
     buf_c(w->out, suffix);
     buf_byte(w->out, '"');
-}
-
-static void write_float(struct buf *b, double v)
-{
-    num_write_f64(b, v == 0 ? 0 : v, 'g', -1);
 }
 
 static void write_line(const struct expfmt_samples *w, const struct expfmt_sample *s, const char *suffix, const double *le, double v)
@@ -89,18 +73,18 @@ static void write_line(const struct expfmt_samples *w, const struct expfmt_sampl
         separator = ',';
         write_text_name(w, s->labels.v[i].name, "");
         buf_c(b, "=\"");
-        write_escaped(b, s->labels.v[i].value);
+        expfmt_write_escaped(b, s->labels.v[i].value, true);
         buf_byte(b, '"');
     }
     if (le) {
         buf_byte(b, separator);
         separator = ',';
         buf_c(b, "le=\"");
-        write_float(b, *le);
+        expfmt_write_float(b, *le);
         buf_byte(b, '"');
     }
     buf_c(b, separator == ',' ? "} " : " ");
-    write_float(b, v);
+    expfmt_write_float(b, v);
     buf_byte(b, ' ');
     buf_i64(b, s->t);
     buf_byte(b, '\n');

@@ -5,8 +5,10 @@
  *   W2  The key is the number of labels, then their values in order of their names: client_golang's MetricSorter. */
 #include "expfmt/write.h"
 
+#include "base/bytes.h"
 #include "base/mem.h"
 #include "base/num.h"
+#include "expfmt/write_int.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -21,9 +23,11 @@ struct writer {
     struct series *series;
     size_t count, capacity;
     struct buf keys, texts;
+    const struct metric_sample *sample; /* the one at hand */
+    size_t order[METRIC_LABELS_MAX];    /* of its labels */
 };
 
-static void write_escaped(struct buf *b, struct str s, bool quotes)
+void expfmt_write_escaped(struct buf *b, struct str s, bool quotes)
 {
     for (size_t i = 0; i < s.n; i++) {
         char c = s.p[i];
@@ -37,39 +41,20 @@ static void write_escaped(struct buf *b, struct str s, bool quotes)
     }
 }
 
-static void write_float(struct buf *b, double v)
+void expfmt_write_float(struct buf *b, double v)
 {
     num_write_f64(b, v == 0 ? 0 : v, 'g', -1); /* -0 prints as 0 */
 }
 
-static const char *type_text(enum metric_type type)
-{
-    switch (type) {
-    case METRIC_COUNTER:
-    case METRIC_FCOUNTER:
-        return "counter";
-    case METRIC_GAUGE:
-        return "gauge";
-    case METRIC_HISTOGRAM:
-        return "histogram";
-    case METRIC_SUMMARY:
-        return "summary";
-    }
-    return "untyped";
-}
-
 static void write_header(const struct writer *w)
 {
-    struct str name = str_c(w->family->name);
-    buf_c(w->out, "# HELP ");
-    buf_str(w->out, name);
-    buf_byte(w->out, ' ');
-    write_escaped(w->out, str_c(w->family->help), false);
-    buf_c(w->out, "\n# TYPE ");
-    buf_str(w->out, name);
-    buf_byte(w->out, ' ');
-    buf_c(w->out, type_text(w->family->type));
-    buf_byte(w->out, '\n');
+    static const char *const types[] = {
+        [METRIC_COUNTER] = "counter",     [METRIC_FCOUNTER] = "counter", [METRIC_GAUGE] = "gauge",
+        [METRIC_HISTOGRAM] = "histogram", [METRIC_SUMMARY] = "summary",
+    };
+    buf_printf(w->out, "# HELP %s ", w->family->name);
+    expfmt_write_escaped(w->out, str_c(w->family->help), false);
+    buf_printf(w->out, "\n# TYPE %s %s\n", w->family->name, types[w->family->type]);
 }
 
 static int by_key(const void *x, const void *y)
@@ -104,86 +89,49 @@ static void sort_labels(const struct metric_sample *s, size_t order[METRIC_LABEL
     }
 }
 
-struct line {
-    const struct metric_sample *sample;
-    const size_t *order;
-    struct str name;
-    const char *suffix;
-    const double *le; /* of a bucket, or the quantile of a summary; NULL: neither */
-};
-
-/* Everything up to and with the blank before the value. */
-static void start_line(struct writer *w, const struct line *l)
+/* le: of a bucket, or the quantile of a summary; NULL: neither. */
+static void write_line(struct writer *w, const char *suffix, const double *le, double value)
 {
+    const struct metric_sample *s = w->sample;
     struct buf *b = &w->texts;
-    buf_str(b, l->name);
-    buf_c(b, l->suffix);
+    buf_c(b, s->desc->name);
+    buf_c(b, suffix);
     char separator = '{';
-    for (size_t i = 0; i < l->sample->labels_count; i++) {
+    for (size_t i = 0; i < s->labels_count; i++) {
         buf_byte(b, separator);
         separator = ',';
-        buf_str(b, l->sample->label_names[l->order[i]]);
+        buf_str(b, s->label_names[w->order[i]]);
         buf_c(b, "=\"");
-        write_escaped(b, l->sample->label_values[l->order[i]], true);
+        expfmt_write_escaped(b, s->label_values[w->order[i]], true);
         buf_byte(b, '"');
     }
-    if (l->le != NULL) {
+    if (le != NULL) {
         buf_byte(b, separator);
         separator = ',';
-        buf_c(b, l->sample->desc->type == METRIC_SUMMARY ? "quantile=\"" : "le=\"");
-        write_float(b, *l->le);
+        buf_c(b, s->desc->type == METRIC_SUMMARY ? "quantile=\"" : "le=\"");
+        expfmt_write_float(b, *le);
         buf_byte(b, '"');
     }
     buf_c(b, separator == ',' ? "} " : " ");
-}
-
-static double sum_of(const struct histogram *h)
-{
-    uint64_t bits = atomic_load_explicit(&h->sum_bits, memory_order_relaxed);
-    double sum;
-    memcpy(&sum, &bits, sizeof sum);
-    return sum;
-}
-
-static void write_quantiles(struct writer *w, struct line l)
-{
-    const struct histogram *h = l.sample->histogram;
-    for (size_t i = 0; h->sketch && i < h->bounds_count; i++) {
-        l.le = &h->bounds[i];
-        l.suffix = "";
-        start_line(w, &l);
-        write_float(&w->texts, histogram_quantile(h, h->bounds[i]));
-        buf_byte(&w->texts, '\n');
-    }
+    expfmt_write_float(b, value);
+    buf_byte(b, '\n');
 }
 
 /* Buckets are cumulative on the wire; the count is what the last one says, so that the two cannot disagree. */
-static void write_histogram(struct writer *w, struct line l)
+static void write_histogram(struct writer *w, const struct histogram *h)
 {
-    const struct histogram *h = l.sample->histogram;
     uint64_t count = 0;
     ASSERT(h->bounds_count <= HISTOGRAM_BUCKETS_MAX);
-    write_quantiles(w, l);
+    for (size_t i = 0; h->sketch && i < h->bounds_count; i++)
+        write_line(w, "", &h->bounds[i], histogram_quantile(h, h->bounds[i]));
     for (size_t i = 0; i <= h->bounds_count; i++) {
-        count += atomic_load_explicit(&h->buckets[i], memory_order_relaxed);
-        if (l.sample->desc->type != METRIC_HISTOGRAM)
-            continue;
         double bound = i < h->bounds_count ? h->bounds[i] : (double)INFINITY;
-        l.suffix = "_bucket";
-        l.le = &bound;
-        start_line(w, &l);
-        write_float(&w->texts, (double)count);
-        buf_byte(&w->texts, '\n');
+        count += atomic_load_explicit(&h->buckets[i], memory_order_relaxed);
+        if (w->sample->desc->type == METRIC_HISTOGRAM)
+            write_line(w, "_bucket", &bound, (double)count);
     }
-    l.le = NULL;
-    l.suffix = "_sum";
-    start_line(w, &l);
-    write_float(&w->texts, sum_of(h));
-    buf_byte(&w->texts, '\n');
-    l.suffix = "_count";
-    start_line(w, &l);
-    write_float(&w->texts, (double)count);
-    buf_byte(&w->texts, '\n');
+    write_line(w, "_sum", NULL, f64_from_bits(atomic_load_explicit(&h->sum_bits, memory_order_relaxed)));
+    write_line(w, "_count", NULL, (double)count);
 }
 
 static struct series *add_series(struct writer *w)
@@ -201,23 +149,19 @@ static void visit(void *arg, const struct metric_sample *s)
         end_family(w);
         w->family = s->desc;
     }
-    size_t order[METRIC_LABELS_MAX] = { 0 };
-    sort_labels(s, order);
+    w->sample = s;
+    sort_labels(s, w->order);
     struct series *one = add_series(w);
     buf_byte(&w->keys, (char)s->labels_count);
     for (size_t i = 0; i < s->labels_count; i++) {
-        buf_str(&w->keys, s->label_values[order[i]]);
+        buf_str(&w->keys, s->label_values[w->order[i]]);
         buf_byte(&w->keys, '\0');
     }
     one->key_n = w->keys.n - one->key_from;
-    struct line l = { .sample = s, .order = order, .name = str_c(s->desc->name), .suffix = "" };
-    if (s->histogram != NULL) {
-        write_histogram(w, l);
-    } else {
-        start_line(w, &l);
-        write_float(&w->texts, s->value);
-        buf_byte(&w->texts, '\n');
-    }
+    if (s->histogram != NULL)
+        write_histogram(w, s->histogram);
+    else
+        write_line(w, "", NULL, s->value);
     one->text_n = w->texts.n - one->text_from;
 }
 
