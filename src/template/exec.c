@@ -153,84 +153,39 @@ static bool set_variable(struct exec *x, struct str name, const struct tval *val
 
 /* ---- parameters ---- */
 
+/* By the letters of value.h, but for 'a', which takes anything. */
+static const struct param {
+    const char *name;
+    const struct tval_class *class; /* NULL: the unnamed type of the kind */
+    enum tval_kind kind;
+    bool may_be_nil;
+} param_types[128] = {
+    ['b'] = { "bool", NULL, TVAL_BOOL, false },
+    ['i'] = { "int", NULL, TVAL_INT, false },
+    ['f'] = { "float64", NULL, TVAL_FLOAT, false },
+    ['s'] = { "string", NULL, TVAL_STR, false },
+    ['S'] = { "[]string", &tval_strs_class, TVAL_LIST, true },
+    ['L'] = { "[]interface {}", &tval_list_class, TVAL_LIST, true },
+    ['t'] = { "time.Time", &tval_time_class, TVAL_TIME, false },
+    ['d'] = { "time.Duration", &tval_duration_class, TVAL_INT, false },
+    ['p'] = { "*time.Location", &tval_zone_class, TVAL_STRUCT, true },
+    ['v'] = { "template.queryResult", &template_vector_class, TVAL_LIST, true },
+    ['m'] = { "*template.sample", &template_sample_class, TVAL_STRUCT, false },
+};
+
 static const char *type_text(char type)
 {
-    switch (type) {
-    case 'b':
-        return "bool";
-    case 'i':
-        return "int";
-    case 'f':
-        return "float64";
-    case 's':
-        return "string";
-    case 'S':
-        return "[]string";
-    case 'L':
-        return "[]interface {}";
-    case 't':
-        return "time.Time";
-    case 'd':
-        return "time.Duration";
-    case 'p':
-        return "*time.Location";
-    case 'v':
-        return "template.queryResult";
-    case 'm':
-        return "*template.sample";
-    default:
-        return "interface {}";
-    }
-}
-
-static bool assignable(const struct tval *v, char type)
-{
-    switch (type) {
-    case 'a':
-        return true;
-    case 'b':
-        return v->kind == TVAL_BOOL && !v->class;
-    case 'i':
-        return v->kind == TVAL_INT && !v->class;
-    case 'f':
-        return v->kind == TVAL_FLOAT && !v->class;
-    case 's':
-        return v->kind == TVAL_STR && !v->class;
-    case 'S':
-        return v->class == &tval_strs_class;
-    case 'L':
-        return v->class == &tval_list_class;
-    case 't':
-        return v->class == &tval_time_class;
-    case 'd':
-        return v->class == &tval_duration_class;
-    case 'p':
-        return v->class == &tval_zone_class;
-    case 'v':
-        return v->class == &template_vector_class;
-    case 'm':
-        return v->class == &template_sample_class;
-    default:
-        ASSERT(!"a parameter letter that value.h does not list");
-        return false;
-    }
+    ASSERT(param_types[(uint8_t)type].name);
+    return param_types[(uint8_t)type].name;
 }
 
 /* Go's zero value of a type that nil may stand for; false for other types. */
 static bool nil_of(char type, struct tval *out)
 {
-    if (type == 'a')
-        *out = tval_nil();
-    else if (type == 'S')
-        *out = tval_ref(&tval_strs_class, NULL, 0);
-    else if (type == 'L')
-        *out = tval_ref(&tval_list_class, NULL, 0);
-    else if (type == 'p')
-        *out = tval_ref(&tval_zone_class, NULL, 0);
-    else if (type == 'v')
-        *out = tval_ref(&template_vector_class, NULL, 0);
-    else
+    const struct param *p = &param_types[(uint8_t)type];
+    if (type != 'a' && !p->may_be_nil)
         return false;
+    *out = type == 'a' ? tval_nil() : tval_ref(p->class, NULL, 0);
     return true;
 }
 
@@ -238,25 +193,14 @@ static bool validate(struct exec *x, struct tval *v, char type)
 {
     if (LIKELY(type == 'a'))
         return true;
-    if (v->kind == TVAL_NONE || v->kind == TVAL_NIL) {
-        if (nil_of(type, v))
-            return true;
-        return fail(x, "invalid value; expected %s", type_text(type));
-    }
-    if (LIKELY(assignable(v, type)))
+    if (tval_is_nil(v))
+        return nil_of(type, v) || fail(x, "invalid value; expected %s", type_text(type));
+    if (LIKELY(v->kind == param_types[(uint8_t)type].kind && v->class == param_types[(uint8_t)type].class))
         return true;
     return fail(x, "wrong type for value; expected %s; got %.*s", type_text(type), STR_ARG(tval_type_name(v)));
 }
 
 /* ---- constants ---- */
-
-static bool has_float_char(struct str s)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (strchr(".eEpP", s.p[i]) && s.p[i])
-            return true;
-    return false;
-}
 
 static bool ideal_constant(struct exec *x, const struct node *n, struct tval *out)
 {
@@ -267,9 +211,8 @@ static bool ideal_constant(struct exec *x, const struct node *n, struct tval *ou
         *out = (struct tval){ .kind = TVAL_COMPLEX, .v.c = { c->re, c->f } };
         return true;
     }
-    bool hex = text.n > 2 && text.p[0] == '0' && (text.p[1] == 'x' || text.p[1] == 'X') &&
-               str_find_byte(text, 'p') == STR_NPOS && str_find_byte(text, 'P') == STR_NPOS;
-    if (c->is_float && !hex && text.p[0] != '\'' && has_float_char(text)) {
+    bool hex = text.n > 2 && text.p[0] == '0' && (text.p[1] == 'x' || text.p[1] == 'X') && text_find_any(text, "pP") == STR_NPOS;
+    if (c->is_float && !hex && text.p[0] != '\'' && text_find_any(text, ".eEpP") != STR_NPOS) {
         *out = tval_float(c->f);
         return true;
     }
@@ -282,11 +225,7 @@ static bool ideal_constant(struct exec *x, const struct node *n, struct tval *ou
 
 static bool fail_expected(struct exec *x, const char *what, const struct node *n)
 {
-    struct buf b = { .limit_bytes = 512 };
-    node_write(n, &b);
-    fail(x, "expected %s; found %.*s", what, STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    return false;
+    return fail(x, "expected %s; found %s", what, node_text(x->shared->arena, n));
 }
 
 /* A literal as an argument of a typed parameter. */
@@ -298,10 +237,8 @@ static bool typed_constant(struct exec *x, char type, const struct node *n, stru
         *out = tval_bool(n->u.b);
         return n->kind == NODE_BOOL || fail_expected(x, "bool", n);
     case 'i':
-        *out = tval_int(number ? n->u.number.n.i : 0);
-        return (number && n->u.number.n.is_int) || fail_expected(x, "integer", n);
     case 'd':
-        *out = tval_duration(number ? n->u.number.n.i : 0);
+        *out = (type == 'd' ? tval_duration : tval_int)(number ? n->u.number.n.i : 0);
         return (number && n->u.number.n.is_int) || fail_expected(x, "integer", n);
     case 'f':
         *out = tval_float(number ? n->u.number.n.f : 0);
@@ -310,13 +247,8 @@ static bool typed_constant(struct exec *x, char type, const struct node *n, stru
         *out = tval_str(n->kind == NODE_STRING ? n->u.string.value : STR_EMPTY);
         return n->kind == NODE_STRING || fail_expected(x, "string", n);
     default:
-        break;
+        return fail(x, "can't handle %s for arg of type %s", node_text(x->shared->arena, n), type_text(type));
     }
-    struct buf b = { .limit_bytes = 512 };
-    node_write(n, &b);
-    fail(x, "can't handle %.*s for arg of type %s", STR_ARG(buf_view(&b)), type_text(type));
-    buf_deinit(&b);
-    return false;
 }
 
 static bool constant(struct exec *x, char type, const struct node *n, struct tval *out)
@@ -345,14 +277,12 @@ struct callee {
     const struct node *node; /* errors of the call are reported here */
 };
 
-/* Wraps what the function said. Apart, so that the text is not in every frame of a deep recursion. */
+/* Wraps what the function said. */
 static bool fail_call(struct exec *x, const struct callee *callee)
 {
     enum err_code code = x->err->code;
-    char cause[ERR_TEXT_MAX];
-    memcpy(cause, x->err->text, sizeof cause);
     x->at = callee->node;
-    fail(x, "error calling %.*s: %s", STR_ARG(callee->name), cause);
+    fail(x, "error calling %.*s: %s", STR_ARG(callee->name), x->err->text);
     x->err->code = code;
     return false;
 }
@@ -402,12 +332,11 @@ static bool eval_call(struct exec *x, const struct tval *dot, const struct calle
     bool variadic = params[params_count] == '*';
     size_t fixed = variadic ? params_count - 1 : params_count;
     size_t all = n + (final != NULL);
-    if (variadic ? all < fixed : all != fixed) {
-        if (variadic)
-            return fail(x, "wrong number of args for %.*s: want at least %zu got %zu", STR_ARG(callee->name), fixed, n);
+    if (variadic && all < fixed)
+        return fail(x, "wrong number of args for %.*s: want at least %zu got %zu", STR_ARG(callee->name), fixed, n);
+    if (!variadic && all != fixed)
         return fail(x, "wrong number of args for %.*s: want %zu got %zu", STR_ARG(callee->name), fixed, all);
-    }
-    if (callee->func && (callee->func->special == FUNC_AND || callee->func->special == FUNC_OR))
+    if (callee->func && callee->func->special != FUNC_PLAIN)
         return eval_logic(x, dot, callee->func->special == FUNC_OR, args, n, final, out);
     struct tval few[ARGS_INLINE];
     struct tval *argv = all <= ARGS_INLINE ? few : arena_alloc_array(x->shared->arena, all, sizeof *argv);
@@ -492,7 +421,7 @@ static bool eval_field(struct exec *x, const struct tval *dot, struct str name, 
                        const struct operands *o, const struct tval *receiver, struct tval *out)
 {
     const struct tval_class *c = receiver->class;
-    if (receiver->kind == TVAL_NONE || receiver->kind == TVAL_NIL) {
+    if (tval_is_nil(receiver)) {
         *out = (struct tval){ 0 };
         return true;
     }
@@ -534,20 +463,12 @@ static bool eval_chain(struct exec *x, const struct tval *dot, const struct tval
             return false;
         value = next;
     }
-    if (from == n)
-        *out = *receiver;
     return true;
 }
 
 static bool not_a_function(struct exec *x, const struct operands *o, const struct node *first)
 {
-    if (!has_arguments(o))
-        return true;
-    struct buf b = { .limit_bytes = 512 };
-    node_write(first, &b);
-    fail(x, "can't give argument to non-function %.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    return false;
+    return !has_arguments(o) || fail(x, "can't give argument to non-function %s", node_text(x->shared->arena, first));
 }
 
 static bool eval_variable(struct exec *x, const struct tval *dot, const struct node *n, const struct operands *o,
@@ -569,13 +490,8 @@ static bool eval_chain_node(struct exec *x, const struct tval *dot, const struct
 {
     struct tval value;
     x->at = n;
-    if (n->u.chain.node->kind == NODE_NIL) {
-        struct buf b = { .limit_bytes = 512 };
-        node_write(n, &b);
-        fail(x, "indirection through explicit nil in %.*s", STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
-        return false;
-    }
+    if (n->u.chain.node->kind == NODE_NIL)
+        return fail(x, "indirection through explicit nil in %s", node_text(x->shared->arena, n));
     return eval_arg(x, dot, 'a', n->u.chain.node, &value) && eval_chain(x, dot, &value, n, 0, o, out);
 }
 
@@ -733,7 +649,7 @@ static void print_plain(const struct tval *v, struct buf *out)
 {
     if (LIKELY(v->kind == TVAL_STR && (!v->class || !v->class->string)))
         buf_str(out, v->v.s);
-    else if (v->kind == TVAL_NONE || v->kind == TVAL_NIL)
+    else if (tval_is_nil(v))
         buf_c(out, "<no value>");
     else
         tval_print_plain(v, out);

@@ -2,40 +2,25 @@
 #include "template/exec_int.h"
 #include "template/func_int.h"
 
-static const struct {
-    const struct func *rows;
-    const size_t *count;
-} tables[] = {
-    { func_rows_go, &func_rows_go_count },         { func_rows_text, &func_rows_text_count },
-    { func_rows_data, &func_rows_data_count },     { func_rows_time, &func_rows_time_count },
-    { func_rows_number, &func_rows_number_count }, { func_rows_prometheus, &func_rows_prometheus_count },
-    { func_rows_html, &func_rows_html_count },
+static const struct func *const tables[] = {
+    func_rows_go, func_rows_text, func_rows_data, func_rows_time, func_rows_number, func_rows_prometheus, func_rows_html,
 };
 
 const struct func *func_find(unsigned flavours, struct str name)
 {
     for (size_t t = 0; t < ARRAY_LEN(tables); t++)
-        for (size_t i = 0; i < *tables[t].count; i++) {
-            const struct func *f = &tables[t].rows[i];
+        for (const struct func *f = tables[t]; f->name.n; f++)
             if ((f->flavours & flavours) && str_eq(f->name, name))
                 return f;
-        }
     return NULL;
 }
 
 void template_list_functions(enum template_flavour flavour, void (*visit)(void *arg, struct str name), void *arg)
 {
     for (size_t t = 0; t < ARRAY_LEN(tables); t++)
-        for (size_t i = 0; i < *tables[t].count; i++)
-            if (tables[t].rows[i].flavours & (unsigned)flavour)
-                visit(arg, tables[t].rows[i].name);
-}
-
-const struct func *func_escaper(struct str name)
-{
-    const struct func *f = func_find(FUNC_ESCAPER, name);
-    ASSERT(f);
-    return f;
+        for (const struct func *f = tables[t]; f->name.n; f++)
+            if (f->flavours & (unsigned)flavour)
+                visit(arg, f->name);
 }
 
 bool call_fail(struct err *err, const char *fmt, ...)
@@ -45,6 +30,12 @@ bool call_fail(struct err *err, const char *fmt, ...)
     err_vset(err, ERR_INVALID, fmt, ap);
     va_end(ap);
     return false;
+}
+
+const struct zone *call_zone(const struct tval_call *c, struct str name)
+{
+    const struct template_hooks *h = call_hooks(c);
+    return h->zone ? h->zone(h->arg, name) : NULL;
 }
 
 #define KEPT_BYTES_MIN 1024

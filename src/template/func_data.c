@@ -5,9 +5,6 @@
 #include "template/exec_int.h"
 #include "template/func_int.h"
 
-#define FUNC(name_)                                                                                \
-    static bool name_(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
-
 static struct tval boxed(const struct tval *v)
 {
     return v->kind == TVAL_NONE ? tval_nil() : *v;
@@ -15,7 +12,6 @@ static struct tval boxed(const struct tval *v)
 
 FUNC(make_list)
 {
-    (void)err;
     struct tval *v = arena_alloc_array(c->arena, args_count + 1, sizeof *v);
     for (size_t i = 0; i < args_count; i++)
         v[i] = boxed(&args[i]);
@@ -68,7 +64,6 @@ FUNC(make_dict)
 FUNC(to_json)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
     if (!tval_json(&args[0], &b, err)) {
         buf_deinit(&b);
@@ -134,7 +129,6 @@ static bool render_label(struct tval_call *c, struct labels labels, size_t i, st
 
 FUNC(route_label)
 {
-    (void)args_count;
     const struct template_hooks *h = call_hooks(c);
     *out = tval_str(STR_EMPTY);
     for (size_t i = 0; i < h->route_labels.n; i++) {
@@ -154,5 +148,5 @@ const struct func func_rows_data[] = {
     { STR_INIT("list"), FUNC_ALERTMANAGER, "a*", make_list, FUNC_PLAIN },
     { STR_INIT("routeLabels"), FUNC_ALERTMANAGER, "s", route_label, FUNC_PLAIN },
     { STR_INIT("toJson"), FUNC_ALERTMANAGER, "a", to_json, FUNC_PLAIN },
+    { .name = { 0 } },
 };
-const size_t func_rows_data_count = ARRAY_LEN(func_rows_data);

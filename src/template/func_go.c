@@ -4,20 +4,10 @@
 #include "base/utf8.h"
 #include "http/url.h"
 
-#define FUNC(name_)                                                                                \
-    static bool name_(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
-#define UNUSED_CALL (void)c, (void)args_count, (void)err
-
-static bool is_nil(const struct tval *v)
-{
-    return v->kind == TVAL_NONE || v->kind == TVAL_NIL;
-}
-
 /* ---- logic ---- */
 
 FUNC(go_not)
 {
-    UNUSED_CALL;
     *out = tval_bool(!tval_truth(&args[0]));
     return true;
 }
@@ -25,15 +15,13 @@ FUNC(go_not)
 /* and, or are the executor's own business: they decide what is evaluated. */
 FUNC(go_never)
 {
-    UNUSED_CALL, (void)args, (void)out;
     ASSERT(!"evaluated by the executor");
     return false;
 }
 
 FUNC(go_call)
 {
-    (void)c, (void)args_count, (void)out;
-    if (is_nil(&args[0]))
+    if (tval_is_nil(&args[0]))
         return call_fail(err, "call of nil");
     return call_fail(err, "non-function of type %.*s", STR_ARG(tval_type_name(&args[0])));
 }
@@ -48,7 +36,7 @@ static bool is_basic(const struct tval *v)
 
 static bool nil_like(const struct tval *v)
 {
-    return is_nil(v) || ((v->kind == TVAL_LIST || v->kind == TVAL_MAP) && !v->v.ref.p);
+    return tval_is_nil(v) || ((v->kind == TVAL_LIST || v->kind == TVAL_MAP) && !v->v.ref.p);
 }
 
 static bool same_value(const struct tval *a, const struct tval *b);
@@ -141,7 +129,7 @@ static bool equal(const struct tval *a, const struct tval *b, bool *same, struct
     } else if (is_basic(a) || is_basic(b)) {
         if (a->kind == b->kind)
             *same = same_value(a, b);
-        else if (!is_nil(a) && !is_nil(b))
+        else if (!tval_is_nil(a) && !tval_is_nil(b))
             return fail_incompatible(a, b, err);
     } else if (nil_like(a) || nil_like(b)) {
         *same = nil_like(a) && nil_like(b);
@@ -157,7 +145,6 @@ static bool equal(const struct tval *a, const struct tval *b, bool *same, struct
 
 FUNC(go_eq)
 {
-    (void)c;
     bool same = false;
     if (args_count < 2)
         return call_fail(err, "missing argument for comparison");
@@ -170,7 +157,6 @@ FUNC(go_eq)
 
 FUNC(go_ne)
 {
-    (void)c, (void)args_count;
     bool same;
     if (!equal(&args[0], &args[1], &same, err))
         return false;
@@ -201,46 +187,34 @@ static bool less(const struct tval *a, const struct tval *b, bool *is_less, stru
     return true;
 }
 
-/* a <= b as Go computes it: less, else equal; NaN is neither. */
-static bool less_or_equal(const struct tval *a, const struct tval *b, bool *result, struct err *err)
+/* Go knows only < and <=, which is less, else equal; > and >= are their opposites, also of NaN. */
+static bool order(const struct tval *args, bool or_equal, bool opposite, struct tval *out, struct err *err)
 {
-    return less(a, b, result, err) && (*result || equal(a, b, result, err));
+    bool holds = false;
+    if (!less(&args[0], &args[1], &holds, err) || (or_equal && !holds && !equal(&args[0], &args[1], &holds, err)))
+        return false;
+    *out = tval_bool(holds != opposite);
+    return true;
 }
 
 FUNC(go_lt)
 {
-    (void)c, (void)args_count;
-    bool r = false;
-    bool ok = less(&args[0], &args[1], &r, err);
-    *out = tval_bool(r);
-    return ok;
+    return order(args, false, false, out, err);
 }
 
 FUNC(go_le)
 {
-    (void)c, (void)args_count;
-    bool r = false;
-    bool ok = less_or_equal(&args[0], &args[1], &r, err);
-    *out = tval_bool(r);
-    return ok;
+    return order(args, true, false, out, err);
 }
 
 FUNC(go_gt)
 {
-    (void)c, (void)args_count;
-    bool r = false;
-    bool ok = less_or_equal(&args[0], &args[1], &r, err);
-    *out = tval_bool(!r);
-    return ok;
+    return order(args, true, true, out, err);
 }
 
 FUNC(go_ge)
 {
-    (void)c, (void)args_count;
-    bool r = false;
-    bool ok = less(&args[0], &args[1], &r, err);
-    *out = tval_bool(!r);
-    return ok;
+    return order(args, false, true, out, err);
 }
 
 /* ---- len, index, slice ---- */
@@ -258,9 +232,8 @@ static bool length(const struct tval *v, size_t *n)
 
 FUNC(go_len)
 {
-    (void)c, (void)args_count;
     size_t n;
-    if (is_nil(&args[0]))
+    if (tval_is_nil(&args[0]))
         return call_fail(err, "len of untyped nil");
     if (!length(&args[0], &n))
         return call_fail(err, "len of type %.*s", STR_ARG(tval_type_name(&args[0])));
@@ -276,7 +249,7 @@ static bool index_arg(const struct tval *v, size_t n, size_t *at, struct err *er
         i = v->v.i;
     else if (v->kind == TVAL_UINT)
         i = v->v.u > INT64_MAX ? -1 : (int64_t)v->v.u;
-    else if (is_nil(v))
+    else if (tval_is_nil(v))
         return call_fail(err, "cannot index slice/array with nil");
     else
         return call_fail(err, "cannot index slice/array with type %.*s", STR_ARG(tval_type_name(v)));
@@ -288,7 +261,7 @@ static bool index_arg(const struct tval *v, size_t n, size_t *at, struct err *er
 
 static bool index_map(const struct tval *map, const struct tval *key, struct tval *out, struct err *err)
 {
-    if (is_nil(key))
+    if (tval_is_nil(key))
         return call_fail(err, "value is nil; should be of type string");
     if (key->kind != TVAL_STR || key->class)
         return call_fail(err, "value has type %.*s; should be string", STR_ARG(tval_type_name(key)));
@@ -301,7 +274,7 @@ static bool index_once(const struct tval *item, const struct tval *key, struct t
 {
     size_t n, at;
     struct str ignored;
-    if (is_nil(item))
+    if (tval_is_nil(item))
         return call_fail(err, "index of nil pointer");
     if (item->kind == TVAL_MAP)
         return index_map(item, key, out, err);
@@ -320,9 +293,8 @@ static bool index_once(const struct tval *item, const struct tval *key, struct t
 
 FUNC(go_index)
 {
-    (void)c;
     struct tval item = args[0];
-    if (is_nil(&item))
+    if (tval_is_nil(&item))
         return call_fail(err, "index of untyped nil");
     for (size_t i = 1; i < args_count; i++) {
         struct tval next = { 0 };
@@ -336,10 +308,9 @@ FUNC(go_index)
 
 FUNC(go_slice)
 {
-    (void)c;
     struct tval item = args[0];
     size_t n, idx[3] = { 0, 0, 0 };
-    if (is_nil(&item))
+    if (tval_is_nil(&item))
         return call_fail(err, "slice of untyped nil");
     if (args_count > 4)
         return call_fail(err, "too many slice indexes: %zu", args_count - 1);
@@ -355,11 +326,10 @@ FUNC(go_slice)
         return call_fail(err, "invalid slice index: %zu > %zu", idx[0], idx[1]);
     if (args_count == 4 && idx[1] > idx[2])
         return call_fail(err, "invalid slice index: %zu > %zu", idx[1], idx[2]);
+    *out = item;
     if (item.kind == TVAL_STR) {
-        *out = item;
         out->v.s = str_sub(item.v.s, idx[0], idx[1] - idx[0]);
     } else {
-        *out = item;
         out->v.ref.n = idx[1] - idx[0];
         if (item.v.ref.p)
             out->v.ref.p = (const char *)item.v.ref.p + idx[0] * item.class->stride;
@@ -393,29 +363,14 @@ FUNC(go_printf)
     return call_result(c, &b, out, err);
 }
 
-/* The arguments as print joins them; a missing one reads <no value>. */
-static void join_args(struct buf *b, const struct tval *args, size_t n)
-{
-    bool previous = false;
-    for (size_t i = 0; i < n; i++) {
-        bool string = args[i].kind == TVAL_STR || is_nil(&args[i]);
-        if (i > 0 && !string && !previous)
-            buf_byte(b, ' ');
-        if (is_nil(&args[i]))
-            buf_c(b, "<no value>");
-        else
-            tval_print_plain(&args[i], b);
-        previous = string;
-    }
-}
-
 static bool escaped(struct tval_call *c, const struct tval *args, size_t n, void (*escape)(struct buf *, struct str),
                     struct tval *out, struct err *err)
 {
     struct buf plain, b;
     call_buf(c, &plain);
     call_buf(c, &b);
-    join_args(&plain, args, n);
+    const struct tval missing = tval_str(STR("<no value>"));
+    format_plain(&plain, args, n, &missing);
     b.overflow = plain.overflow;
     escape(&b, buf_view(&plain));
     call_buf_end(c, &plain);
@@ -427,6 +382,21 @@ FUNC(go_html)
     return escaped(c, args, args_count, escape_html, out, err);
 }
 
+static void escape_js(struct buf *out, struct str s)
+{
+    while (s.n > 0) {
+        size_t size;
+        rune r = utf8_decode(s, &size);
+        if (r == '\\' || r == '\'' || r == '"')
+            buf_printf(out, "\\%c", (char)r);
+        else if (r == '<' || r == '>' || r == '&' || r == '=' || (r != 0x7F && !rune_is_printable(r)))
+            buf_printf(out, "\\u%04X", r);
+        else
+            buf_append(out, s.p, size);
+        s = str_from(s, size);
+    }
+}
+
 FUNC(go_js)
 {
     return escaped(c, args, args_count, escape_js, out, err);
@@ -434,92 +404,12 @@ FUNC(go_js)
 
 FUNC(go_urlquery)
 {
-    return escaped(c, args, args_count, escape_query, out, err);
-}
-
-void escape_html(struct buf *out, struct str s)
-{
-    size_t last = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        const char *to;
-        switch (s.p[i]) {
-        case '\0':
-            to = "\xEF\xBF\xBD";
-            break;
-        case '"':
-            to = "&#34;";
-            break;
-        case '\'':
-            to = "&#39;";
-            break;
-        case '&':
-            to = "&amp;";
-            break;
-        case '<':
-            to = "&lt;";
-            break;
-        case '>':
-            to = "&gt;";
-            break;
-        default:
-            continue;
-        }
-        buf_append(out, s.p + last, i - last);
-        buf_c(out, to);
-        last = i + 1;
-    }
-    buf_append(out, s.p + last, s.n - last);
-}
-
-static void escape_js_ascii(struct buf *out, unsigned char ch)
-{
-    switch (ch) {
-    case '\\':
-        buf_c(out, "\\\\");
-        break;
-    case '\'':
-        buf_c(out, "\\'");
-        break;
-    case '"':
-        buf_c(out, "\\\"");
-        break;
-    case '<':
-    case '>':
-    case '&':
-    case '=':
-        buf_printf(out, "\\u00%02X", ch);
-        break;
-    default:
-        if (ch < ' ')
-            buf_printf(out, "\\u00%02X", ch);
-        else
-            buf_byte(out, (char)ch);
-    }
-}
-
-void escape_js(struct buf *out, struct str s)
-{
-    while (s.n > 0) {
-        size_t size;
-        rune r = utf8_decode(s, &size);
-        if (r < 0x80)
-            escape_js_ascii(out, (unsigned char)r);
-        else if (rune_is_printable(r))
-            buf_append(out, s.p, size);
-        else
-            buf_printf(out, "\\u%04X", r);
-        s = str_from(s, size);
-    }
-}
-
-void escape_query(struct buf *out, struct str s)
-{
-    http_query_escape(out, s);
+    return escaped(c, args, args_count, http_query_escape, out, err);
 }
 
 const struct func func_rows_go[] = {
     { STR_INIT("and"), FUNC_GO, "aa*", go_never, FUNC_AND },
-    { STR_INIT("call"), FUNC_GO, "aa*", go_call, FUNC_CALL },
+    { STR_INIT("call"), FUNC_GO, "aa*", go_call, FUNC_PLAIN },
     { STR_INIT("eq"), FUNC_GO, "aa*", go_eq, FUNC_PLAIN },
     { STR_INIT("ge"), FUNC_GO, "aa", go_ge, FUNC_PLAIN },
     { STR_INIT("gt"), FUNC_GO, "aa", go_gt, FUNC_PLAIN },
@@ -537,5 +427,5 @@ const struct func func_rows_go[] = {
     { STR_INIT("println"), FUNC_GO, "a*", go_println, FUNC_PLAIN },
     { STR_INIT("slice"), FUNC_GO, "aa*", go_slice, FUNC_PLAIN },
     { STR_INIT("urlquery"), FUNC_GO, "a*", go_urlquery, FUNC_PLAIN },
+    { .name = { 0 } },
 };
-const size_t func_rows_go_count = ARRAY_LEN(func_rows_go);

@@ -12,10 +12,16 @@ enum func_flavour {
     FUNC_ESCAPER = 8,  /* put in by the HTML engine; users cannot name them */
 };
 
-enum func_special { FUNC_PLAIN, FUNC_AND, FUNC_OR, FUNC_CALL };
+enum func_special { FUNC_PLAIN, FUNC_AND, FUNC_OR };
 
 typedef bool func_call(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out,
                        struct err *err);
+/* The head of one. Most have no use for some of the parameters. */
+#define MAY_IGNORE __attribute__((unused))
+#define FUNC(name_)                                                                                \
+    static bool name_(MAY_IGNORE struct tval_call *c, MAY_IGNORE const struct tval *args,          \
+                      MAY_IGNORE size_t args_count, MAY_IGNORE struct tval *out, MAY_IGNORE struct err *err)
+
 struct func {
     struct str name;
     unsigned flavours;
@@ -26,8 +32,6 @@ struct func {
 
 /* The row that a name means to users of these flavours; NULL if none. */
 const struct func *func_find(unsigned flavours, struct str name);
-/* An escaper of the HTML engine; the name must exist. */
-const struct func *func_escaper(struct str name);
 
 /* A cause; always false. */
 bool call_fail(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -37,26 +41,32 @@ void call_buf_end(struct tval_call *c, struct buf *b);
 MUST_CHECK bool call_result(struct tval_call *c, struct buf *b, struct tval *out, struct err *err);
 const struct template_run *call_run(const struct tval_call *c);
 const struct template_hooks *call_hooks(const struct tval_call *c); /* never NULL */
+const struct zone *call_zone(const struct tval_call *c, struct str name); /* NULL: there is none */
 
 struct regex;
 /* A compiled expression, cached by the renderer; NULL with err if it is bad. Valid until the next call. */
 struct regex *call_regex(struct tval_call *c, struct str text, struct err *err);
 func_call func_join; /* also the method of string lists */
 
-/* The rows, by file. */
+/* The rows, by file; the last of each has no name. */
 extern const struct func func_rows_go[], func_rows_text[], func_rows_data[], func_rows_time[], func_rows_number[],
     func_rows_prometheus[], func_rows_html[];
-extern const size_t func_rows_go_count, func_rows_text_count, func_rows_data_count, func_rows_time_count,
-    func_rows_number_count, func_rows_prometheus_count, func_rows_html_count;
+
+static inline bool tval_is_nil(const struct tval *v)
+{
+    return v->kind == TVAL_NONE || v->kind == TVAL_NIL;
+}
+
+struct tval tval_in_zone(struct wire_time t, const struct zone *z); /* time.c; NULL: UTC */
 
 /* printf and friends (printf.c). args follow Go's rules for %!v(...) diagnostics. */
 void format_printf(struct buf *out, struct str format, const struct tval *args, size_t n);
 void format_print(struct buf *out, const struct tval *args, size_t n); /* fmt.Sprint of printable values */
 void format_println(struct buf *out, const struct tval *args, size_t n);
+/* As print joins them, but with pointers followed; `missing` is what a nil one reads as, NULL: it is left out. */
+void format_plain(struct buf *out, const struct tval *args, size_t n, const struct tval *missing);
 
-/* What the functions html, js and urlquery do; the HTML engine uses them too. */
+/* What the function html does: the HTML engine's escaping, but that + stays. */
 void escape_html(struct buf *out, struct str s);
-void escape_js(struct buf *out, struct str s);
-void escape_query(struct buf *out, struct str s);
 
 #endif

@@ -7,9 +7,6 @@
 
 #include <math.h>
 
-#define FUNC(name_)                                                                                \
-    static bool name_(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
-
 static bool parse_text(struct str s, double *v, struct err *err)
 {
     bool range = false;
@@ -27,13 +24,9 @@ static bool to_float(const struct tval *a, double *v, struct err *err)
 {
     if (a->class == &tval_duration_class)
         *v = (double)(a->v.i / 1000000000) + (double)(a->v.i % 1000000000) / 1e9;
-    else if (a->class)
-        return call_fail(err, "can't convert %.*s to float", STR_ARG(tval_type_name(a)));
-    else if (a->kind == TVAL_FLOAT)
-        *v = a->v.f;
-    else if (a->kind == TVAL_INT)
-        *v = (double)a->v.i;
-    else if (a->kind == TVAL_STR)
+    else if (!a->class && (a->kind == TVAL_FLOAT || a->kind == TVAL_INT))
+        *v = a->kind == TVAL_FLOAT ? a->v.f : (double)a->v.i;
+    else if (!a->class && a->kind == TVAL_STR)
         return parse_text(a->v.s, v, err);
     else
         return call_fail(err, "can't convert %.*s to float", STR_ARG(tval_type_name(a)));
@@ -47,8 +40,7 @@ static bool write_short(struct tval_call *c, const char *sign, double v, const c
     struct buf b;
     call_buf(c, &b);
     buf_c(&b, sign);
-    const struct tval arg = tval_float(v);
-    format_printf(&b, STR("%.4g"), &arg, 1);
+    num_write_f64(&b, v, 'g', 4);
     buf_c(&b, prefix);
     buf_c(&b, unit);
     return call_result(c, &b, out, err);
@@ -70,7 +62,6 @@ FUNC(humanize)
     static const char *const prefixes[] = { "k", "M", "G", "T", "P", "E", "Z", "Y" };
     double v;
     const char *prefix = "";
-    (void)args_count;
     if (!to_float(&args[0], &v, err))
         return false;
     if (v == 0 || isnan(v) || isinf(v))
@@ -91,7 +82,6 @@ FUNC(humanize1024)
     static const char *const prefixes[] = { "ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi" };
     double v;
     const char *prefix = "";
-    (void)args_count;
     if (!to_float(&args[0], &v, err))
         return false;
     for (size_t i = 0; i < ARRAY_LEN(prefixes) && fabs(v) >= 1024 && !isinf(v); i++) {
@@ -104,7 +94,6 @@ FUNC(humanize1024)
 FUNC(humanize_duration)
 {
     double v;
-    (void)args_count;
     if (!to_float(&args[0], &v, err))
         return false;
     if (isnan(v) || isinf(v))
@@ -135,22 +124,19 @@ FUNC(humanize_duration)
 FUNC(humanize_percentage)
 {
     double v;
-    (void)args_count;
     return to_float(&args[0], &v, err) && write_short(c, "", v * 100, "", "%", out, err);
 }
 
 /* Seconds as nanoseconds, if they fit. */
 static bool to_nanoseconds(double v, const char *what, int64_t *ns, struct err *err)
 {
+    char text[NUM_F64_MAX];
     double scaled = v * 1e9;
-    if (!(scaled >= -9223372036854775808.0 && scaled < 9223372036854775808.0)) {
-        struct buf b = { 0 };
-        num_write_f64(&b, v, 'g', -1);
-        call_fail(err, "%.*s cannot be represented as a nanoseconds %s since it overflows int64",
-                  STR_ARG(buf_view(&b)), what);
-        buf_deinit(&b);
-        return false;
-    }
+    if (!isfinite(v))
+        return call_fail(err, "value is NaN or Inf");
+    if (!(scaled >= -9223372036854775808.0 && scaled < 9223372036854775808.0))
+        return call_fail(err, "%.*s cannot be represented as a nanoseconds %s since it overflows int64",
+                         (int)num_format_f64(text, v), text, what);
     *ns = (int64_t)scaled;
     return true;
 }
@@ -169,7 +155,6 @@ FUNC(humanize_timestamp)
 {
     double v;
     struct tval t;
-    (void)args_count;
     if (!to_float(&args[0], &v, err))
         return false;
     if (isnan(v) || isinf(v))
@@ -185,24 +170,14 @@ FUNC(humanize_timestamp)
 FUNC(to_time)
 {
     double v;
-    (void)c, (void)args_count;
-    if (!to_float(&args[0], &v, err))
-        return false;
-    if (isnan(v) || isinf(v))
-        return call_fail(err, "value is NaN or Inf");
-    return timestamp(v, out, err);
+    return to_float(&args[0], &v, err) && timestamp(v, out, err);
 }
 
 FUNC(to_duration)
 {
     double v;
     int64_t ns = 0;
-    (void)c, (void)args_count;
-    if (!to_float(&args[0], &v, err))
-        return false;
-    if (isnan(v) || isinf(v))
-        return call_fail(err, "value is NaN or Inf");
-    if (!to_nanoseconds(v, "duration", &ns, err))
+    if (!to_float(&args[0], &v, err) || !to_nanoseconds(v, "duration", &ns, err))
         return false;
     *out = tval_duration(ns);
     return true;
@@ -216,5 +191,5 @@ const struct func func_rows_number[] = {
     { STR_INIT("humanizeTimestamp"), FUNC_PROMETHEUS, "a", humanize_timestamp, FUNC_PLAIN },
     { STR_INIT("toDuration"), FUNC_PROMETHEUS, "a", to_duration, FUNC_PLAIN },
     { STR_INIT("toTime"), FUNC_PROMETHEUS, "a", to_time, FUNC_PLAIN },
+    { .name = { 0 } },
 };
-const size_t func_rows_number_count = ARRAY_LEN(func_rows_number);

@@ -7,9 +7,6 @@
 
 #include <stdlib.h>
 
-#define FUNC(name_)                                                                                \
-    static bool name_(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
-
 /* ---- samples ---- */
 
 static void sample_labels(const void *self, struct tval *out)
@@ -44,7 +41,6 @@ const struct tval_class template_vector_class = { .name = STR_INIT("template.que
 
 FUNC(query)
 {
-    (void)args_count;
     const struct template_hooks *h = call_hooks(c);
     if (!h->query)
         return call_fail(err, "queries are not possible here");
@@ -53,7 +49,6 @@ FUNC(query)
 
 FUNC(first)
 {
-    (void)c, (void)args_count;
     struct str ignored;
     if (args[0].v.ref.n == 0)
         return call_fail(err, "first() called on vector with no elements");
@@ -68,21 +63,18 @@ static const struct template_sample *sample_of(const struct tval *v)
 
 FUNC(value)
 {
-    (void)c, (void)args_count, (void)err;
     *out = sample_of(&args[0])->value;
     return true;
 }
 
 FUNC(label)
 {
-    (void)c, (void)args_count, (void)err;
     *out = tval_str(labels_get(sample_of(&args[1])->labels, args[0].v.s));
     return true;
 }
 
 FUNC(strvalue)
 {
-    (void)c, (void)args_count, (void)err;
     *out = tval_str(labels_get(sample_of(&args[0])->labels, STR("__value__")));
     return true;
 }
@@ -108,7 +100,6 @@ static void sort_samples(struct template_sample *v, struct template_sample *tmp,
 
 FUNC(sort_by_label)
 {
-    (void)args_count, (void)err;
     size_t n = args[1].v.ref.n;
     struct template_sample *v = arena_alloc_array(c->arena, 2 * n + 1, sizeof *v);
     if (n)
@@ -125,7 +116,6 @@ static int entry_order(const void *a, const void *b)
 
 FUNC(named_args)
 {
-    (void)err;
     struct tval_entry *v = arena_alloc_array(c->arena, args_count + 1, sizeof *v);
     for (size_t i = 0; i < args_count; i++) {
         v[i].key = arena_printf(c->arena, "arg%zu", i);
@@ -150,26 +140,22 @@ static bool link_to(struct tval_call *c, struct str expr, const char *tab, struc
 
 FUNC(graph_link)
 {
-    (void)args_count;
     return link_to(c, args[0].v.s, "&g0.tab=0", out, err);
 }
 
 FUNC(table_link)
 {
-    (void)args_count;
     return link_to(c, args[0].v.s, "&g0.tab=1", out, err);
 }
 
 FUNC(path_prefix)
 {
-    (void)args, (void)args_count, (void)err;
     *out = tval_str(call_hooks(c)->path_prefix);
     return true;
 }
 
 FUNC(external_url)
 {
-    (void)args, (void)args_count, (void)err;
     *out = tval_str(call_hooks(c)->external_url);
     return true;
 }
@@ -178,7 +164,6 @@ FUNC(external_url)
 
 FUNC(strip_port)
 {
-    (void)c, (void)args_count, (void)err;
     struct str host, port;
     const char *why;
     *out = tval_str(host_port_split(args[0].v.s, &host, &port, &why) ? host : args[0].v.s);
@@ -187,7 +172,6 @@ FUNC(strip_port)
 
 FUNC(strip_domain)
 {
-    (void)args_count;
     struct str all = args[0].v.s, host, port;
     const char *why;
     struct ip ip;
@@ -225,5 +209,5 @@ const struct func func_rows_prometheus[] = {
     { STR_INIT("strvalue"), FUNC_PROMETHEUS, "m", strvalue, FUNC_PLAIN },
     { STR_INIT("tableLink"), FUNC_PROMETHEUS, "s", table_link, FUNC_PLAIN },
     { STR_INIT("value"), FUNC_PROMETHEUS, "m", value, FUNC_PLAIN },
+    { .name = { 0 } },
 };
-const size_t func_rows_prometheus_count = ARRAY_LEN(func_rows_prometheus);

@@ -12,9 +12,6 @@
 #include <unictype.h>
 #include <uniwbrk.h>
 
-#define FUNC(name_)                                                                                \
-    static bool name_(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
-
 static void map_runes(struct buf *b, struct str s, ucs4_t (*map)(ucs4_t), char (*map_ascii)(char))
 {
     while (s.n > 0) {
@@ -30,31 +27,19 @@ static void map_runes(struct buf *b, struct str s, ucs4_t (*map)(ucs4_t), char (
     }
 }
 
-static ucs4_t lower_rune(ucs4_t r)
-{
-    return uc_tolower(r);
-}
-
-static ucs4_t upper_rune(ucs4_t r)
-{
-    return uc_toupper(r);
-}
-
 FUNC(to_upper)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
-    map_runes(&b, args[0].v.s, upper_rune, ascii_upper);
+    map_runes(&b, args[0].v.s, uc_toupper, ascii_upper);
     return call_result(c, &b, out, err);
 }
 
 FUNC(to_lower)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
-    map_runes(&b, args[0].v.s, lower_rune, ascii_lower);
+    map_runes(&b, args[0].v.s, uc_tolower, ascii_lower);
     return call_result(c, &b, out, err);
 }
 
@@ -136,26 +121,17 @@ static bool title_case(struct tval_call *c, struct str text, bool lower, struct 
 
 FUNC(title_words)
 {
-    (void)args_count;
     return title_case(c, args[0].v.s, true, out, err);
 }
 
 FUNC(title_letters)
 {
-    (void)args_count;
     return title_case(c, args[0].v.s, false, out, err);
 }
 
 FUNC(trim_space)
 {
-    (void)c, (void)args_count, (void)err;
-    struct str s = args[0].v.s;
-    size_t size;
-    while (s.n > 0 && rune_is_white_space(utf8_decode(s, &size)))
-        s = str_from(s, size);
-    while (s.n > 0 && rune_is_white_space(utf8_decode_last(s, &size)))
-        s.n -= size;
-    *out = tval_str(s);
+    *out = tval_str(utf8_trim(args[0].v.s));
     return true;
 }
 
@@ -175,7 +151,6 @@ bool func_join(struct tval_call *c, const struct tval *args, size_t args_count, 
 
 FUNC(string_slice)
 {
-    (void)err;
     struct str *v = arena_alloc_array(c->arena, args_count + 1, sizeof *v);
     for (size_t i = 0; i < args_count; i++)
         v[i] = args[i].v.s;
@@ -185,7 +160,6 @@ FUNC(string_slice)
 
 FUNC(match)
 {
-    (void)args_count;
     struct regex *re = call_regex(c, args[0].v.s, err);
     if (!re)
         return false;
@@ -197,7 +171,6 @@ FUNC(match)
 FUNC(replace_all)
 {
     struct buf b;
-    (void)args_count;
     struct regex *re = call_regex(c, args[0].v.s, err);
     if (!re)
         return err_wrap(err, "regexp: Compile(`%.*s`)", STR_ARG(args[0].v.s));
@@ -215,20 +188,17 @@ static bool mark_safe(const struct tval_class *class, const struct tval *arg, st
 
 FUNC(safe_html)
 {
-    (void)c, (void)args_count, (void)err;
     return mark_safe(&tval_html_class, &args[0], out);
 }
 
 FUNC(safe_url)
 {
-    (void)c, (void)args_count, (void)err;
     return mark_safe(&tval_url_class, &args[0], out);
 }
 
 FUNC(url_unescape)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
     if (!http_query_unescape(&b, args[0].v.s, err)) {
         buf_deinit(&b);
@@ -240,7 +210,6 @@ FUNC(url_unescape)
 FUNC(url_escape)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
     http_query_escape(&b, args[0].v.s);
     return call_result(c, &b, out, err);
@@ -248,84 +217,22 @@ FUNC(url_escape)
 
 /* ---- base64, the URL alphabet with padding ---- */
 
-/* Decoding is here and not wire/'s, because Go says where the text is wrong. */
-static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 FUNC(base64_encode_url)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
     base64_encode(args[0].v.s, BASE64_URL, &b);
     return call_result(c, &b, out, err);
 }
 
-static int base64_value(char ch)
-{
-    const char *at = ch ? strchr(alphabet, ch) : NULL;
-    return at ? (int)(at - alphabet) : -1;
-}
-
-static size_t skip_newlines(struct str s, size_t i)
-{
-    while (i < s.n && (s.p[i] == '\n' || s.p[i] == '\r'))
-        i++;
-    return i;
-}
-
-/* Four characters at *at; *bytes of them are real. STR_NPOS when all is well, else where it is not. */
-static size_t base64_group(struct str s, size_t *at, uint32_t *bits, size_t *bytes)
-{
-    size_t have = 0, i = *at;
-    *bits = 0;
-    for (; have < 4; have++) {
-        i = skip_newlines(s, i);
-        if (i >= s.n)
-            return i - have; /* where the group that is cut short began */
-        if (s.p[i] == '=')
-            break;
-        int v = base64_value(s.p[i]);
-        if (v < 0)
-            return i;
-        *bits = *bits << 6 | (uint32_t)v;
-        i++;
-    }
-    *bytes = have == 4 ? 3 : have - 1;
-    if (have < 4) {
-        if (have < 2)
-            return i;
-        *bits <<= 6 * (4 - have);
-        i = skip_newlines(s, i + 1);
-        if (have == 2) {
-            if (i >= s.n || s.p[i] != '=')
-                return i >= s.n ? s.n : i - 1;
-            i = skip_newlines(s, i + 1);
-        }
-        if (i < s.n)
-            return i;
-    }
-    *at = i;
-    return STR_NPOS;
-}
-
 FUNC(base64_decode_url)
 {
     struct buf b;
-    (void)args_count;
     call_buf(c, &b);
-    struct str s = args[0].v.s;
-    size_t i = skip_newlines(s, 0);
-    while (i < s.n) {
-        uint32_t bits;
-        size_t bytes = 0;
-        size_t bad = base64_group(s, &i, &bits, &bytes);
-        if (bad != STR_NPOS) {
-            buf_deinit(&b);
-            return call_fail(err, "illegal base64 data at input byte %zu", bad);
-        }
-        for (size_t k = 0; k < bytes; k++)
-            buf_byte(&b, (char)(bits >> (16 - 8 * k) & 0xFF));
-        i = skip_newlines(s, i);
+    size_t bad = base64_decode_until(args[0].v.s, BASE64_URL, &b);
+    if (bad != STR_NPOS) {
+        buf_deinit(&b);
+        return call_fail(err, "illegal base64 data at input byte %zu", bad);
     }
     return call_result(c, &b, out, err);
 }
@@ -347,5 +254,5 @@ const struct func func_rows_text[] = {
     { STR_INIT("trimSpace"), FUNC_ALERTMANAGER, "s", trim_space, FUNC_PLAIN },
     { STR_INIT("urlQueryEscape"), FUNC_PROMETHEUS, "s", url_escape, FUNC_PLAIN },
     { STR_INIT("urlUnescape"), FUNC_ALERTMANAGER, "s", url_unescape, FUNC_PLAIN },
+    { .name = { 0 } },
 };
-const size_t func_rows_text_count = ARRAY_LEN(func_rows_text);

@@ -104,7 +104,7 @@ bool html_is_in_tag(enum html_state s);
 bool html_is_script_literal(enum html_state s);
 enum html_state html_attr_start(enum html_attr attr);
 enum html_content html_attr_content(struct str lower_name);
-size_t html_find_any(struct str s, const char *set); /* STR_NPOS if none */
+bool html_is_space(char c);
 const char *html_delim_ends(enum html_delim d);
 void html_unescape(struct buf *out, struct str s); /* entities to text */
 void html_decode_css(struct buf *out, struct str s);

@@ -30,12 +30,13 @@ struct output {
     struct output *hidden; /* the entry that this one replaced */
 };
 
-enum edit_kind { EDIT_ACTION, EDIT_TEMPLATE, EDIT_TEXT };
-struct edit {
-    enum edit_kind kind;
+struct escapers {
+    const char *v[ESCAPERS_MAX];
+    size_t n;
+};
+struct edit { /* of an action, a text or a call of a template */
     struct node *node;
-    const char *escapers[ESCAPERS_MAX];
-    size_t escapers_count;
+    struct escapers escapers;
     struct str text; /* of a text, or the callee's name */
 };
 
@@ -67,7 +68,6 @@ struct mark { /* a place in all logs */
 };
 
 static struct html_context escape_list(struct escaper *e, struct html_context c, const struct node *list);
-static struct html_context escape_node(struct escaper *e, struct html_context c, struct node *n);
 
 /* ---- logs ---- */
 
@@ -105,11 +105,11 @@ static void add_called(struct escaper *e, struct str name)
     e->called[e->called_count++] = name;
 }
 
-static struct edit *add_edit(struct escaper *e, enum edit_kind kind, struct node *n)
+static struct edit *add_edit(struct escaper *e, struct node *n)
 {
     MEM_RESERVE(e->edits, e->edits_capacity, e->edits_count + 1);
     struct edit *edit = &e->edits[e->edits_count++];
-    *edit = (struct edit){ .kind = kind, .node = n };
+    *edit = (struct edit){ .node = n };
     return edit;
 }
 
@@ -146,13 +146,6 @@ static struct html_context nudge(struct html_context c)
     return c;
 }
 
-static struct str printed(struct escaper *e, const struct node *n)
-{
-    struct buf b = { .limit_bytes = 512 };
-    node_write(n, &b);
-    return arena_str_take(e->arena, &b);
-}
-
 static struct str command_name(const struct node *cmd)
 {
     const struct node *first = cmd->u.list.v[0];
@@ -182,11 +175,6 @@ static bool check_predefined(struct escaper *e, const struct node *n, struct htm
     return true;
 }
 
-struct escapers {
-    const char *v[ESCAPERS_MAX];
-    size_t n;
-};
-
 static void add(struct escapers *s, const char *name)
 {
     ASSERT(s->n < ESCAPERS_MAX);
@@ -197,85 +185,37 @@ static void add(struct escapers *s, const char *name)
 static bool url_escapers(const struct html_context *c, struct escapers *s)
 {
     bool string = c->state == HTML_CSS_DQ || c->state == HTML_CSS_SQ;
-    switch (c->url_part) {
-    case HTML_PART_NONE:
+    if (c->url_part == HTML_PART_NONE)
         add(s, "_html_template_urlfilter");
-        add(s, string ? "_html_template_cssescaper" : "_html_template_urlnormalizer");
-        return true;
-    case HTML_PART_PRE_QUERY:
-        add(s, string ? "_html_template_cssescaper" : "_html_template_urlnormalizer");
-        return true;
-    case HTML_PART_QUERY:
+    if (c->url_part == HTML_PART_QUERY)
         add(s, "_html_template_urlescaper");
-        return true;
-    case HTML_PART_UNKNOWN:
-        break;
-    }
-    return false;
+    else
+        add(s, string ? "_html_template_cssescaper" : "_html_template_urlnormalizer");
+    return c->url_part != HTML_PART_UNKNOWN;
 }
 
-/* The escapers of a state, attribute delimiters aside. */
+/* The escapers of a state that has been nudged, attribute delimiters aside. */
 static void state_escapers(struct html_context *c, struct escapers *s)
 {
-    switch (c->state) {
-    case HTML_META_CONTENT_URL:
-        add(s, "_html_template_urlfilter");
-        break;
-    case HTML_JS:
-        add(s, "_html_template_jsvalescaper");
-        c->js = HTML_SLASH_DIV;
-        break;
-    case HTML_JS_DQ:
-    case HTML_JS_SQ:
-        add(s, "_html_template_jsstrescaper");
-        break;
-    case HTML_JS_TEMPLATE:
-        add(s, "_html_template_jstmpllitescaper");
-        break;
-    case HTML_JS_REGEXP:
-        add(s, "_html_template_jsregexpescaper");
-        break;
-    case HTML_CSS:
-        add(s, "_html_template_cssvaluefilter");
-        break;
-    case HTML_TEXT:
-        add(s, "_html_template_htmlescaper");
-        break;
-    case HTML_RCDATA:
-        add(s, "_html_template_rcdataescaper");
-        break;
-    case HTML_ATTR_NAME:
-    case HTML_TAG:
-        c->state = HTML_ATTR_NAME;
-        add(s, "_html_template_htmlnamefilter");
-        break;
-    case HTML_SRCSET:
-        add(s, "_html_template_srcsetescaper");
-        break;
-    case HTML_COMMENT:
-    case HTML_JS_BLOCK_COMMENT:
-    case HTML_JS_LINE_COMMENT:
-    case HTML_JS_HTML_OPEN_COMMENT:
-    case HTML_JS_HTML_CLOSE_COMMENT:
-    case HTML_CSS_BLOCK_COMMENT:
-    case HTML_CSS_LINE_COMMENT:
+    static const char *const names[HTML_STATES] = {
+        [HTML_TEXT] = "_html_template_htmlescaper",
+        [HTML_RCDATA] = "_html_template_rcdataescaper",
+        [HTML_ATTR_NAME] = "_html_template_htmlnamefilter",
+        [HTML_SRCSET] = "_html_template_srcsetescaper",
+        [HTML_META_CONTENT_URL] = "_html_template_urlfilter",
+        [HTML_JS] = "_html_template_jsvalescaper",
+        [HTML_JS_DQ] = "_html_template_jsstrescaper",
+        [HTML_JS_SQ] = "_html_template_jsstrescaper",
+        [HTML_JS_TEMPLATE] = "_html_template_jstmpllitescaper",
+        [HTML_JS_REGEXP] = "_html_template_jsregexpescaper",
+        [HTML_CSS] = "_html_template_cssvaluefilter",
+    };
+    if (html_is_comment(c->state))
         add(s, "_html_template_commentescaper");
-        break;
-    case HTML_ATTR:
-    case HTML_META_CONTENT:
-    case HTML_URL:
-    case HTML_CSS_DQ:
-    case HTML_CSS_SQ:
-    case HTML_CSS_DQ_URL:
-    case HTML_CSS_SQ_URL:
-    case HTML_CSS_URL:
-    case HTML_AFTER_NAME:
-    case HTML_BEFORE_VALUE:
-    case HTML_ERROR:
-    case HTML_DEAD:
-    case HTML_STATES:
-        break;
-    }
+    else if (names[c->state])
+        add(s, names[c->state]);
+    if (c->state == HTML_JS)
+        c->js = HTML_SLASH_DIV;
 }
 
 static bool is_url_state(enum html_state s)
@@ -294,15 +234,12 @@ static struct html_context escape_action(struct escaper *e, struct html_context 
     if (!is_url_state(c.state))
         state_escapers(&c, &s);
     else if (!url_escapers(&c, &s))
-        return html_context_error(e->arena, n, n->line, "%.*s appears in an ambiguous context within a URL",
-                                  STR_ARG(printed(e, n)));
+        return html_context_error(e->arena, n, n->line, "%s appears in an ambiguous context within a URL", node_text(e->arena, n));
     if (c.delim == HTML_DELIM_SPACE)
         add(&s, "_html_template_nospaceescaper");
     else if (c.delim != HTML_DELIM_NONE)
         add(&s, "_html_template_attrescaper");
-    struct edit *edit = add_edit(e, EDIT_ACTION, n);
-    memcpy(edit->escapers, s.v, sizeof s.v);
-    edit->escapers_count = s.n;
+    add_edit(e, n)->escapers = s;
     return c;
 }
 
@@ -370,13 +307,6 @@ static struct html_context join_range(struct escaper *e, struct html_context c)
     return c;
 }
 
-static void leave_range(struct escaper *e)
-{
-    struct range_scope *r = e->range;
-    e->range = r->outer;
-    mem_free(r->jumps);
-}
-
 static struct html_context escape_jump(struct escaper *e, struct html_context c, const struct node *n)
 {
     struct range_scope *r = e->range;
@@ -402,12 +332,12 @@ static struct html_context walk_range(struct escaper *e, struct html_context c, 
     }
     if (end.state != HTML_ERROR)
         end = join_range(e, end);
-    leave_range(e);
+    e->range = scope.outer;
+    mem_free(scope.jumps);
     return end;
 }
 
-static struct html_context escape_branch(struct escaper *e, struct html_context c, const struct node *n,
-                                         const char *name)
+static struct html_context escape_branch(struct escaper *e, struct html_context c, const struct node *n)
 {
     struct html_context first;
     if (n->kind == NODE_RANGE) {
@@ -421,7 +351,7 @@ static struct html_context escape_branch(struct escaper *e, struct html_context 
         first = escape_list(e, c, n->u.control.list);
     }
     struct html_context second = n->u.control.else_list ? escape_list(e, c, n->u.control.else_list) : c;
-    return join(e, &first, &second, n, name);
+    return join(e, &first, &second, n, node_control_name(n->kind));
 }
 
 /* ---- templates ---- */
@@ -497,34 +427,17 @@ static struct html_context escape_call(struct escaper *e, struct html_context c,
     struct str derived;
     c = escape_tree(e, c, n, n->u.tmpl.name, n->line, &derived);
     if (!str_eq(derived, n->u.tmpl.name))
-        add_edit(e, EDIT_TEMPLATE, n)->text = derived;
+        add_edit(e, n)->text = derived;
     return c;
 }
 
 /* ---- text ---- */
 
-static bool special_script_tag(struct str s, size_t *n)
+static bool special_script_tag(struct str s)
 {
-    *n = 1;
     return s.n > 1 && s.p[0] == '<' &&
            (str_eq_nocase(str_sub(s, 1, 6), STR("script")) || str_eq_nocase(str_sub(s, 1, 7), STR("/script")) ||
             str_starts(str_from(s, 1), STR("!--")));
-}
-
-/* Inside JavaScript literals `<script`, `</script` and `<!--` would mean something to browsers. */
-static bool escape_script_tags(struct buf *out, struct str s)
-{
-    bool found = false;
-    for (size_t i = 0, n; i < s.n && !found; i++)
-        found = special_script_tag(str_from(s, i), &n);
-    for (size_t i = 0; found && i < s.n; i++) {
-        size_t n;
-        if (special_script_tag(str_from(s, i), &n))
-            buf_c(out, "\\x3C");
-        else
-            buf_byte(out, s.p[i]);
-    }
-    return found;
 }
 
 static bool is_doctype(struct str s)
@@ -541,6 +454,17 @@ struct text_edit { /* what becomes of one text: bytes up to `written` are dealt 
 static void copy_to(struct text_edit *t, size_t to)
 {
     buf_append(&t->out, t->s.p + t->written, to - t->written);
+}
+
+/* Inside JavaScript literals `<script`, `</script` and `<!--` would mean something to browsers. */
+static void escape_script_tags(struct text_edit *t, size_t from, size_t to)
+{
+    for (size_t j = from; j < to; j++)
+        if (special_script_tag(str_sub(t->s, j, to - j))) {
+            copy_to(t, j);
+            buf_c(&t->out, "\\x3C");
+            t->written = j + 1;
+        }
 }
 
 /* A `<` in text that begins nothing is no tag. */
@@ -567,7 +491,7 @@ static void drop_comment(struct text_edit *t, const struct html_context *c, size
 {
     struct str dropped = str_sub(t->s, t->written, to - t->written);
     if (c->state == HTML_JS_BLOCK_COMMENT) {
-        bool line = html_find_any(dropped, "\n\r") != STR_NPOS || str_contains(dropped, STR("\xE2\x80\xA8")) ||
+        bool line = text_find_any(dropped, "\n\r") != STR_NPOS || str_contains(dropped, STR("\xE2\x80\xA8")) ||
                     str_contains(dropped, STR("\xE2\x80\xA9"));
         buf_byte(&t->out, line ? '\n' : ' ');
     } else if (c->state == HTML_CSS_BLOCK_COMMENT) {
@@ -606,15 +530,8 @@ static struct html_context escape_text(struct escaper *e, struct html_context c,
             drop_comment(&t, &c, to);
         if (c.state != next.state && html_is_comment(next.state) && next.delim == HTML_DELIM_NONE)
             begin_comment(&t, &next, to);
-        if (html_is_script_literal(c.state)) {
-            struct buf tags = { 0 };
-            if (escape_script_tags(&tags, str_sub(t.s, i, read))) {
-                copy_to(&t, i);
-                buf_str(&t.out, buf_view(&tags));
-                t.written = to;
-            }
-            buf_deinit(&tags);
-        }
+        if (html_is_script_literal(c.state))
+            escape_script_tags(&t, i, to);
         ASSERT(read > 0 || c.state != next.state);
         c = next;
         i = to;
@@ -622,13 +539,27 @@ static struct html_context escape_text(struct escaper *e, struct html_context c,
     if (t.written != 0 && c.state != HTML_ERROR) {
         if (!html_is_comment(c.state) || c.delim != HTML_DELIM_NONE)
             copy_to(&t, t.s.n);
-        add_edit(e, EDIT_TEXT, n)->text = arena_str(e->arena, buf_view(&t.out));
+        add_edit(e, n)->text = arena_str(e->arena, buf_view(&t.out));
     }
     buf_deinit(&t.out);
     return c;
 }
 
 /* ---- the walk ---- */
+
+static struct html_context escape_node(struct escaper *e, struct html_context c, struct node *n)
+{
+    if (n->kind == NODE_TEXT)
+        return escape_text(e, c, n);
+    if (n->kind == NODE_ACTION)
+        return escape_action(e, c, n);
+    if (n->kind == NODE_TEMPLATE)
+        return escape_call(e, c, n);
+    if (n->kind == NODE_BREAK || n->kind == NODE_CONTINUE)
+        return escape_jump(e, c, n);
+    ASSERT(n->kind == NODE_IF || n->kind == NODE_RANGE || n->kind == NODE_WITH);
+    return escape_branch(e, c, n);
+}
 
 static struct html_context escape_list(struct escaper *e, struct html_context c, const struct node *list)
 {
@@ -639,45 +570,6 @@ static struct html_context escape_list(struct escaper *e, struct html_context c,
         if (spend(e, 1, &c))
             c = escape_node(e, c, list->u.list.v[i]);
     e->depth--;
-    return c;
-}
-
-static struct html_context escape_node(struct escaper *e, struct html_context c, struct node *n)
-{
-    switch (n->kind) {
-    case NODE_TEXT:
-        return escape_text(e, c, n);
-    case NODE_ACTION:
-        return escape_action(e, c, n);
-    case NODE_IF:
-        return escape_branch(e, c, n, "if");
-    case NODE_RANGE:
-        return escape_branch(e, c, n, "range");
-    case NODE_WITH:
-        return escape_branch(e, c, n, "with");
-    case NODE_TEMPLATE:
-        return escape_call(e, c, n);
-    case NODE_BREAK:
-    case NODE_CONTINUE:
-        return escape_jump(e, c, n);
-    case NODE_LIST:
-        return escape_list(e, c, n);
-    case NODE_PIPE:
-    case NODE_COMMAND:
-    case NODE_FIELD:
-    case NODE_VARIABLE:
-    case NODE_CHAIN:
-    case NODE_IDENTIFIER:
-    case NODE_DOT:
-    case NODE_NIL:
-    case NODE_BOOL:
-    case NODE_NUMBER:
-    case NODE_STRING:
-    case NODE_END:
-    case NODE_ELSE:
-        break;
-    }
-    ASSERT(!"no action");
     return c;
 }
 
@@ -721,7 +613,8 @@ static void append_escaper(struct escaper *e, struct node *pipe, struct str name
         return;
     struct node *ident = node_new(e->arena, NODE_IDENTIFIER, pipe->tree, pipe->pos, pipe->line);
     ident->u.ident.name = name;
-    ident->u.ident.func = is_predefined(name) ? func_find(FUNC_GO, name) : func_escaper(name);
+    ident->u.ident.func = func_find(FUNC_GO | FUNC_ESCAPER, name);
+    ASSERT(ident->u.ident.func);
     struct node *cmd = node_new(e->arena, NODE_COMMAND, pipe->tree, pipe->pos, pipe->line);
     node_append(e->arena, cmd, ident);
     pipe_append(e->arena, pipe, cmd);
@@ -736,23 +629,23 @@ static void split_predefined(struct escaper *e, struct node *pipe)
         return;
     struct node *ident = cmd->u.list.v[0];
     ident->u.ident.name = STR("_eval_args_");
-    ident->u.ident.func = func_escaper(STR("_eval_args_"));
+    ident->u.ident.func = func_find(FUNC_ESCAPER, ident->u.ident.name);
     append_escaper(e, pipe, name);
 }
 
 static void apply_action(struct escaper *e, const struct edit *edit)
 {
     struct node *pipe = edit->node->u.control.pipe;
-    if (edit->escapers_count == 0)
+    if (edit->escapers.n == 0)
         return;
     struct str last = command_name(pipe->u.pipe.cmds[pipe->u.pipe.cmds_count - 1]);
     struct str names[ESCAPERS_MAX];
     bool merged = false;
-    for (size_t i = 0; i < edit->escapers_count; i++)
-        names[i] = str_c(edit->escapers[i]);
+    for (size_t i = 0; i < edit->escapers.n; i++)
+        names[i] = str_c(edit->escapers.v[i]);
     if (is_predefined(last)) {
         split_predefined(e, pipe);
-        for (size_t i = 0; i < edit->escapers_count; i++)
+        for (size_t i = 0; i < edit->escapers.n; i++)
             if (str_eq(equivalent(names[i]), last)) {
                 names[i] = last;
                 merged = true;
@@ -760,7 +653,7 @@ static void apply_action(struct escaper *e, const struct edit *edit)
         pipe->u.pipe.cmds_count -= merged;
     }
     uint32_t kept = pipe->u.pipe.cmds_count;
-    for (size_t i = 0; i < edit->escapers_count; i++) {
+    for (size_t i = 0; i < edit->escapers.n; i++) {
         bool there = false;
         for (uint32_t k = 0; k < kept; k++)
             there |= str_eq(equivalent(command_name(pipe->u.pipe.cmds[k])), equivalent(names[i]));
@@ -773,17 +666,12 @@ static void commit(struct escaper *e)
 {
     for (size_t i = 0; i < e->edits_count; i++) {
         const struct edit *edit = &e->edits[i];
-        switch (edit->kind) {
-        case EDIT_ACTION:
+        if (edit->node->kind == NODE_ACTION)
             apply_action(e, edit);
-            break;
-        case EDIT_TEMPLATE:
+        else if (edit->node->kind == NODE_TEMPLATE)
             edit->node->u.tmpl.name = edit->text;
-            break;
-        case EDIT_TEXT:
+        else
             edit->node->u.text = edit->text;
-            break;
-        }
     }
 }
 

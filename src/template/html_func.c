@@ -5,9 +5,7 @@
 #include "template/html_context_int.h"
 
 #include "base/utf8.h"
-
-#define FUNC(name_)                                                                                \
-    static bool name_(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out, struct err *err)
+#include "template/tree_int.h"
 
 #define FAILSAFE "ZgotmplZ" /* stands for what was refused; harmless everywhere and easy to search for */
 
@@ -24,16 +22,7 @@ static struct str text_of(struct tval_call *c, const struct tval *args, size_t n
         return args[0].v.s;
     }
     call_buf(c, b);
-    bool previous = true;
-    for (size_t i = 0; i < n; i++) {
-        if (args[i].kind == TVAL_NONE || args[i].kind == TVAL_NIL)
-            continue;
-        bool string = args[i].kind == TVAL_STR;
-        if (!string && !previous)
-            buf_byte(b, ' ');
-        tval_print_plain(&args[i], b);
-        previous = string;
-    }
+    format_plain(b, args, n, NULL);
     return buf_view(b);
 }
 
@@ -61,54 +50,28 @@ static void failsafe(struct buf *out)
 
 /* ---- HTML ---- */
 
-enum html_escape_flags { ESCAPE_KEEP_AMP = 1, ESCAPE_NO_SPACE = 2 };
+enum html_escape_flags { ESCAPE_KEEP_AMP = 1, ESCAPE_NO_SPACE = 2, ESCAPE_KEEP_PLUS = 4 };
+
+/* What the bytes become that HTML text does not keep, and those that an unquoted value does not keep either. */
+static const char *const html_special[256] = {
+    ['\0'] = "\xEF\xBF\xBD", ['"'] = "&#34;", ['&'] = "&amp;", ['\''] = "&#39;", ['+'] = "&#43;", ['<'] = "&lt;", ['>'] = "&gt;",
+};
+static const char *const unquoted_special[256] = {
+    ['\0'] = "&#xfffd;", ['\t'] = "&#9;", ['\n'] = "&#10;", ['\v'] = "&#11;", ['\f'] = "&#12;",
+    ['\r'] = "&#13;",    [' '] = "&#32;", ['='] = "&#61;",  ['`'] = "&#96;",
+};
 
 /* What a byte becomes; NULL: it stays. */
 static const char *html_replacement(char x, unsigned flags)
 {
-    bool no_space = flags & ESCAPE_NO_SPACE;
-    switch (x) {
-    case '\0':
-        return no_space ? "&#xfffd;" : "\xEF\xBF\xBD";
-    case '"':
-        return "&#34;";
-    case '&':
-        return flags & ESCAPE_KEEP_AMP ? NULL : "&amp;";
-    case '\'':
-        return "&#39;";
-    case '+':
-        return "&#43;";
-    case '<':
-        return "&lt;";
-    case '>':
-        return "&gt;";
-    case '\t':
-        return no_space ? "&#9;" : NULL;
-    case '\n':
-        return no_space ? "&#10;" : NULL;
-    case '\v':
-        return no_space ? "&#11;" : NULL;
-    case '\f':
-        return no_space ? "&#12;" : NULL;
-    case '\r':
-        return no_space ? "&#13;" : NULL;
-    case ' ':
-        return no_space ? "&#32;" : NULL;
-    case '=':
-        return no_space ? "&#61;" : NULL;
-    case '`':
-        return no_space ? "&#96;" : NULL;
-    default:
+    if ((x == '&' && (flags & ESCAPE_KEEP_AMP)) || (x == '+' && (flags & ESCAPE_KEEP_PLUS)))
         return NULL;
-    }
+    if ((flags & ESCAPE_NO_SPACE) && unquoted_special[(unsigned char)x])
+        return unquoted_special[(unsigned char)x];
+    return html_special[(unsigned char)x];
 }
 
-/* The bytes that HTML text does not keep. */
-static const bool html_special[256] = {
-    ['\0'] = true, ['"'] = true, ['&'] = true, ['\''] = true, ['+'] = true, ['<'] = true, ['>'] = true,
-};
-
-/* Where the first of them is; s.n if nothing has to be replaced. */
+/* Where the first byte of html_special is; s.n if nothing has to be replaced. */
 static size_t html_plain(struct str s)
 {
     size_t i = 0;
@@ -141,6 +104,11 @@ static void replace_html(struct buf *out, struct str s, unsigned flags)
     buf_append(out, s.p + last, s.n - last);
 }
 
+void escape_html(struct buf *out, struct str s)
+{
+    replace_html(out, s, ESCAPE_KEEP_PLUS);
+}
+
 /* The text of a piece of HTML, without its tags. */
 static void strip_tags(struct tval_call *c, struct buf *out, struct str s)
 {
@@ -169,7 +137,7 @@ static void strip_tags(struct tval_call *c, struct buf *out, struct str s)
             i = to;
             continue;
         }
-        size_t end = html_find_any(str_from(s, i), html_delim_ends(at.delim));
+        size_t end = text_find_any(str_from(s, i), html_delim_ends(at.delim));
         if (end == STR_NPOS)
             break;
         i += end + (at.delim != HTML_DELIM_SPACE);
@@ -265,7 +233,6 @@ FUNC(html_name)
 
 FUNC(html_comment)
 {
-    (void)c, (void)args, (void)args_count, (void)err;
     *out = tval_str(STR_EMPTY);
     return true;
 }
@@ -310,7 +277,6 @@ FUNC(html_url_filter)
     struct buf made;
     const struct tval_class *class;
     struct str s = text_of(c, args, args_count, &made, &class);
-    (void)err;
     if (class != &tval_url_class && !is_safe_url(s))
         s = STR("#" FAILSAFE);
     *out = tval_str(made.p ? arena_str(c->arena, s) : s);
@@ -339,23 +305,18 @@ FUNC(html_url_normalize)
     return escape_with(c, args, args_count, url_normal, out, err);
 }
 
-static bool is_html_space(char x)
-{
-    return x == ' ' || x == '\t' || x == '\n' || x == '\f' || x == '\r';
-}
-
 /* One "url 2x" of a srcset, spaces around it kept. */
 static void srcset_element(struct buf *out, struct str s)
 {
     size_t start = 0, end;
-    while (start < s.n && is_html_space(s.p[start]))
+    while (start < s.n && html_is_space(s.p[start]))
         start++;
-    for (end = start; end < s.n && !is_html_space(s.p[end]); end++) {
+    for (end = start; end < s.n && !html_is_space(s.p[end]); end++) {
     }
     struct str url = str_sub(s, start, end - start);
     bool good = is_safe_url(url);
     for (size_t i = end; good && i < s.n; i++)
-        good = is_html_space(s.p[i]) || ascii_is_alnum(s.p[i]);
+        good = html_is_space(s.p[i]) || ascii_is_alnum(s.p[i]);
     if (!good) {
         buf_c(out, "#" FAILSAFE);
         return;
@@ -397,45 +358,10 @@ enum js_flags { JS_STRING = 1, JS_TEMPLATE = 2, JS_REGEXP = 4 };
 
 static void js_ascii(struct buf *out, char x, unsigned flags)
 {
-    switch (x) {
-    case '\t':
-        buf_c(out, "\\t");
-        return;
-    case '\n':
-        buf_c(out, "\\n");
-        return;
-    case '\f':
-        buf_c(out, "\\f");
-        return;
-    case '\r':
-        buf_c(out, "\\r");
-        return;
-    case '/':
-        buf_c(out, "\\/");
-        return;
-    case '\\':
-        buf_c(out, "\\\\");
-        return;
-    case '"':
-    case '&':
-    case '\'':
-    case '+':
-    case '<':
-    case '>':
-        buf_printf(out, "\\u%04x", (unsigned char)x);
-        return;
-    case '`':
-        if (flags & JS_REGEXP)
-            buf_byte(out, x);
-        else
-            buf_c(out, "\\u0060");
-        return;
-    default:
-        break;
-    }
-    if ((unsigned char)x < 0x20)
-        buf_printf(out, "\\u%04x", (unsigned char)x);
-    else if ((flags & JS_TEMPLATE) && strchr("${}", x))
+    size_t letter = str_find_byte(STR("\t\n\f\r/\\"), x);
+    if (letter != STR_NPOS)
+        buf_printf(out, "\\%c", "tnfr/\\"[letter]);
+    else if (x < 0x20 || strchr("\"&'+<>", x) || (x == '`' && !(flags & JS_REGEXP)) || ((flags & JS_TEMPLATE) && strchr("${}", x)))
         buf_printf(out, "\\u%04x", (unsigned char)x);
     else if ((flags & JS_REGEXP) && strchr("$()*-.?[]^{|}", x))
         buf_printf(out, "\\%c", x);
@@ -531,62 +457,17 @@ FUNC(html_js_value)
 
 /* ---- CSS ---- */
 
-static const char *css_replacement(char x)
-{
-    switch (x) {
-    case '\0':
-        return "\\0";
-    case '\t':
-        return "\\9";
-    case '\n':
-        return "\\a";
-    case '\f':
-        return "\\c";
-    case '\r':
-        return "\\d";
-    case '"':
-        return "\\22";
-    case '&':
-        return "\\26";
-    case '\'':
-        return "\\27";
-    case '(':
-        return "\\28";
-    case ')':
-        return "\\29";
-    case '+':
-        return "\\2b";
-    case '/':
-        return "\\2f";
-    case ':':
-        return "\\3a";
-    case ';':
-        return "\\3b";
-    case '<':
-        return "\\3c";
-    case '>':
-        return "\\3e";
-    case '{':
-        return "\\7b";
-    case '}':
-        return "\\7d";
-    default:
-        return NULL;
-    }
-}
-
 static void css_string(struct buf *out, struct str s, const struct tval_class *class)
 {
     (void)class;
     for (size_t i = 0; i < s.n; i++) {
-        const char *to = css_replacement(s.p[i]);
         if (s.p[i] == '\\') {
             buf_c(out, "\\\\");
-        } else if (!to) {
+        } else if (str_find_byte(STR("\0\t\n\f\r\"&'()+/:;<>{}"), s.p[i]) == STR_NPOS) {
             buf_byte(out, s.p[i]);
         } else {
-            buf_c(out, to);
-            if (i + 1 == s.n || ascii_is_xdigit(s.p[i + 1]) || is_html_space(s.p[i + 1]))
+            buf_printf(out, "\\%x", (unsigned)s.p[i]);
+            if (i + 1 == s.n || ascii_is_xdigit(s.p[i + 1]) || html_is_space(s.p[i + 1]))
                 buf_byte(out, ' ');
         }
     }
@@ -630,17 +511,7 @@ FUNC(html_eval_args)
 {
     struct buf b;
     call_buf(c, &b);
-    bool previous = true;
-    for (size_t i = 0; i < args_count; i++) {
-        bool string = args[i].kind == TVAL_STR;
-        if (!string && !previous)
-            buf_byte(&b, ' ');
-        if (args[i].kind == TVAL_NONE || args[i].kind == TVAL_NIL)
-            buf_c(&b, "<nil>");
-        else
-            tval_print_plain(&args[i], &b);
-        previous = string;
-    }
+    format_plain(&b, args, args_count, &(struct tval){ .kind = TVAL_NIL });
     return call_result(c, &b, out, err);
 }
 
@@ -663,5 +534,5 @@ const struct func func_rows_html[] = {
     ROW("_html_template_urlfilter", html_url_filter),
     ROW("_html_template_urlnormalizer", html_url_normalize),
     ROW("_eval_args_", html_eval_args),
+    { .name = { 0 } },
 };
-const size_t func_rows_html_count = ARRAY_LEN(func_rows_html);

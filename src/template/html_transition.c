@@ -1,11 +1,12 @@
 /* How literal text moves the context: one function per state, each consuming at least one byte unless the state changes.
  *
  * H1: html_transition() returns with *read > 0 or another state, so that callers make progress. H2: in an error context
- * `err` is set. What is conservative here is so because browsers disagree or the text is ambiguous; upstream's comments
- * say which. */
+ * `err` is set, and all of the text is read. What is conservative here is so because browsers disagree or the text is
+ * ambiguous; upstream's comments say which. */
 #include "template/html_context_int.h"
 
 #include "base/utf8.h"
+#include "template/tree_int.h"
 
 static const char *const state_names[HTML_STATES] = {
     [HTML_TEXT] = "stateText",
@@ -111,25 +112,19 @@ struct html_context html_context_error(struct arena *a, const struct node *node,
 }
 
 /* An error that quotes a part of the text, cut to `runes` (0: whole). */
-static struct html_context fail_at(struct arena *a, struct str s, size_t runes, const char *what, size_t n, size_t *read)
+static struct html_context fail_at(struct arena *a, struct str s, size_t runes, const char *what)
 {
     struct buf b = { .limit_bytes = 1024 };
     go_quote(&b, runes ? utf8_prefix(s, runes) : str_sub(s, 0, 400));
-    struct html_context c = html_context_error(a, NULL, 0, "%s: %.*s", what, STR_ARG(buf_view(&b)));
+    struct html_context c = html_context_error(a, NULL, 0, "%s %.*s", what, STR_ARG(buf_view(&b)));
     buf_deinit(&b);
-    *read = n;
     return c;
 }
 
-static struct html_context fail_tag(struct arena *a, struct str s, size_t n, size_t *read)
+/* The same for a byte that may not stand `where` it does. */
+static struct html_context fail_byte(struct arena *a, char x, const char *where, struct str s, size_t runes)
 {
-    struct buf b = { .limit_bytes = 1024 };
-    go_quote(&b, str_sub(s, 0, 400));
-    struct html_context c = html_context_error(
-        a, NULL, 0, "expected space, attr name, or end of tag, but got %.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    *read = n;
-    return c;
+    return fail_at(a, s, runes, arena_printf(a, "%s in %s:", go_quoted(str_of(&x, 1)).text, where).p);
 }
 
 bool html_is_comment(enum html_state s)
@@ -166,30 +161,25 @@ const char *html_delim_ends(enum html_delim d)
 
 /* ---- bytes ---- */
 
-size_t html_find_any(struct str s, const char *set)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (s.p[i] && strchr(set, s.p[i]))
-            return i;
-    return STR_NPOS;
-}
-
-static bool is_html_space(char c)
+bool html_is_space(char c)
 {
     return c == ' ' || c == '\t' || c == '\n' || c == '\f' || c == '\r';
 }
 
 static size_t eat_space(struct str s, size_t i)
 {
-    while (i < s.n && is_html_space(s.p[i]))
+    while (i < s.n && html_is_space(s.p[i]))
         i++;
     return i;
 }
 
-static struct html_context whole(const struct html_context *c, struct str s, size_t *read)
+/* The context in another state, after n bytes. */
+static struct html_context moved(const struct html_context *c, enum html_state state, size_t n, size_t *read)
 {
-    *read = s.n;
-    return *c;
+    struct html_context next = *c;
+    next.state = state;
+    *read = n;
+    return next;
 }
 
 static struct html_context tag_of(enum html_element element)
@@ -199,16 +189,13 @@ static struct html_context tag_of(enum html_element element)
 
 /* ---- text and tags ---- */
 
+static const struct str element_tags[] = {
+    [HTML_EL_SCRIPT] = STR_INIT("script"), [HTML_EL_STYLE] = STR_INIT("style"), [HTML_EL_TEXTAREA] = STR_INIT("textarea"),
+    [HTML_EL_TITLE] = STR_INIT("title"),   [HTML_EL_META] = STR_INIT("meta"),
+};
+
 static size_t eat_tag_name(struct str s, size_t i, enum html_element *element)
 {
-    static const struct {
-        struct str name;
-        enum html_element element;
-    } special[] = {
-        { STR_INIT("script"), HTML_EL_SCRIPT },     { STR_INIT("style"), HTML_EL_STYLE },
-        { STR_INIT("textarea"), HTML_EL_TEXTAREA }, { STR_INIT("title"), HTML_EL_TITLE },
-        { STR_INIT("meta"), HTML_EL_META },
-    };
     *element = HTML_EL_NONE;
     if (i == s.n || !ascii_is_alpha(s.p[i]))
         return i;
@@ -222,9 +209,9 @@ static size_t eat_tag_name(struct str s, size_t i, enum html_element *element)
         else
             break;
     }
-    for (size_t k = 0; k < ARRAY_LEN(special); k++)
-        if (str_eq_nocase(str_sub(s, i, j - i), special[k].name))
-            *element = special[k].element;
+    for (size_t k = HTML_EL_SCRIPT; k < ARRAY_LEN(element_tags); k++)
+        if (str_eq_nocase(str_sub(s, i, j - i), element_tags[k]))
+            *element = (enum html_element)k;
     return j;
 }
 
@@ -235,7 +222,7 @@ static struct html_context in_text(const struct html_context *c, struct str s, s
         size_t at = str_find_byte(str_from(s, k), '<');
         size_t i = k + at;
         if (at == STR_NPOS || i + 1 == s.n)
-            return whole(c, s, read);
+            return *c;
         if (str_starts(str_from(s, i), STR("<!--"))) {
             *read = i + 4;
             return (struct html_context){ .state = HTML_COMMENT };
@@ -243,7 +230,7 @@ static struct html_context in_text(const struct html_context *c, struct str s, s
         i++;
         bool end = s.p[i] == '/';
         if (end && i + 1 == s.n)
-            return whole(c, s, read);
+            return *c;
         i += end;
         enum html_element element;
         size_t j = eat_tag_name(s, i, &element);
@@ -255,24 +242,12 @@ static struct html_context in_text(const struct html_context *c, struct str s, s
     }
 }
 
-/* The end of an attribute name from i on; STR_NPOS with *c an error. */
-static size_t eat_attr_name(struct arena *a, struct str s, size_t i, struct html_context *c, size_t *read)
+/* The end of an attribute name from i on, or the byte that may not be in one. */
+static size_t eat_attr_name(struct str s, size_t i, bool *bad)
 {
-    for (; i < s.n; i++) {
-        char x = s.p[i];
-        if (is_html_space(x) || x == '=' || x == '>')
-            return i;
-        if (x == '\'' || x == '"' || x == '<') {
-            struct buf b = { 0 };
-            go_quote(&b, str_sub(s, i, 1));
-            buf_c(&b, " in attribute name");
-            buf_byte(&b, '\0');
-            *c = fail_at(a, s, 32, buf_view(&b).p, s.n, read);
-            buf_deinit(&b);
-            return STR_NPOS;
-        }
-    }
-    return s.n;
+    size_t n = text_find_any(str_from(s, i), " \t\n\f\r=>'\"<");
+    *bad = n != STR_NPOS && strchr("'\"<", s.p[i + n]);
+    return n == STR_NPOS ? s.n : i + n;
 }
 
 static enum html_attr attr_of(enum html_element element, struct str name)
@@ -294,21 +269,11 @@ static enum html_attr attr_of(enum html_element element, struct str name)
         if (piece.n < sizeof lower || found != HTML_CONTENT_PLAIN)
             break;
     }
-    switch (content) {
-    case HTML_CONTENT_URL:
-        return HTML_ATTR_URL;
-    case HTML_CONTENT_CSS:
-        return HTML_ATTR_STYLE;
-    case HTML_CONTENT_JS:
-        return HTML_ATTR_SCRIPT;
-    case HTML_CONTENT_SRCSET:
-        return HTML_ATTR_SRCSET;
-    case HTML_CONTENT_PLAIN:
-    case HTML_CONTENT_HTML:
-    case HTML_CONTENT_UNSAFE:
-        break;
-    }
-    return HTML_ATTR_PLAIN;
+    static const enum html_attr attrs[HTML_CONTENT_UNSAFE + 1] = {
+        [HTML_CONTENT_URL] = HTML_ATTR_URL,   [HTML_CONTENT_CSS] = HTML_ATTR_STYLE,
+        [HTML_CONTENT_JS] = HTML_ATTR_SCRIPT, [HTML_CONTENT_SRCSET] = HTML_ATTR_SRCSET,
+    };
+    return attrs[content];
 }
 
 static struct html_context in_tag(struct arena *a, const struct html_context *c, struct str s, size_t *read)
@@ -317,20 +282,20 @@ static struct html_context in_tag(struct arena *a, const struct html_context *c,
         [HTML_EL_NONE] = HTML_TEXT,       [HTML_EL_SCRIPT] = HTML_JS,    [HTML_EL_STYLE] = HTML_CSS,
         [HTML_EL_TEXTAREA] = HTML_RCDATA, [HTML_EL_TITLE] = HTML_RCDATA, [HTML_EL_META] = HTML_TEXT,
     };
-    struct html_context bad;
     size_t i = eat_space(s, 0);
     if (i == s.n)
-        return whole(c, s, read);
+        return *c;
     if (s.p[i] == '>') {
         *read = i + 1;
         return (struct html_context){ .state = content[c->element],
                                       .element = c->element == HTML_EL_META ? HTML_EL_NONE : c->element };
     }
-    size_t j = eat_attr_name(a, s, i, &bad, read);
-    if (j == STR_NPOS)
-        return bad;
+    bool bad;
+    size_t j = eat_attr_name(s, i, &bad);
+    if (bad)
+        return fail_byte(a, s.p[j], "attribute name", s, 32);
     if (i == j)
-        return fail_tag(a, str_from(s, i), s.n, read);
+        return fail_at(a, str_from(s, i), 0, "expected space, attr name, or end of tag, but got");
     *read = j;
     return (struct html_context){ .state = j == s.n ? HTML_ATTR_NAME : HTML_AFTER_NAME,
                                   .element = c->element,
@@ -339,25 +304,19 @@ static struct html_context in_tag(struct arena *a, const struct html_context *c,
 
 static struct html_context in_attr_name(struct arena *a, const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c, bad;
-    size_t i = eat_attr_name(a, s, 0, &bad, read);
-    if (i == STR_NPOS)
-        return bad;
-    if (i != s.n)
-        next.state = HTML_AFTER_NAME;
-    *read = i;
-    return next;
+    bool bad;
+    size_t i = eat_attr_name(s, 0, &bad);
+    if (bad)
+        return fail_byte(a, s.p[i], "attribute name", s, 32);
+    return i == s.n ? *c : moved(c, HTML_AFTER_NAME, i, read);
 }
 
 static struct html_context after_name(const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c;
     size_t i = eat_space(s, 0);
     if (i == s.n)
-        return whole(c, s, read);
-    next.state = s.p[i] == '=' ? HTML_BEFORE_VALUE : HTML_TAG;
-    *read = i + (s.p[i] == '=');
-    return next;
+        return *c;
+    return s.p[i] == '=' ? moved(c, HTML_BEFORE_VALUE, i + 1, read) : moved(c, HTML_TAG, i, read);
 }
 
 static struct html_context before_value(const struct html_context *c, struct str s, size_t *read)
@@ -365,18 +324,16 @@ static struct html_context before_value(const struct html_context *c, struct str
     struct html_context next = *c;
     size_t i = eat_space(s, 0);
     if (i == s.n)
-        return whole(c, s, read);
+        return *c;
     next.delim = s.p[i] == '\'' ? HTML_DELIM_SQ : s.p[i] == '"' ? HTML_DELIM_DQ : HTML_DELIM_SPACE;
-    next.state = html_attr_start(c->attr);
-    *read = i + (next.delim != HTML_DELIM_SPACE);
-    return next;
+    return moved(&next, html_attr_start(c->attr), i + (next.delim != HTML_DELIM_SPACE), read);
 }
 
 static struct html_context in_comment(const struct html_context *c, struct str s, size_t *read)
 {
     size_t i = str_find(s, STR("-->"));
     if (i == STR_NPOS)
-        return whole(c, s, read);
+        return *c;
     *read = i + 3;
     return (struct html_context){ 0 };
 }
@@ -402,61 +359,46 @@ static size_t find_tag_end(struct str s, struct str tag)
 
 static struct html_context special_end(const struct html_context *c, struct str s, size_t *read)
 {
-    static const struct str ends[] = {
-        [HTML_EL_NONE] = STR_INIT(""),           [HTML_EL_SCRIPT] = STR_INIT("script"),
-        [HTML_EL_STYLE] = STR_INIT("style"),     [HTML_EL_TEXTAREA] = STR_INIT("textarea"),
-        [HTML_EL_TITLE] = STR_INIT("title"),     [HTML_EL_META] = STR_INIT(""),
-    };
     if (c->element == HTML_EL_NONE)
-        return whole(c, s, read);
+        return *c;
     /* An end tag inside a script's literals is escaped rather than obeyed. */
     if (c->element == HTML_EL_SCRIPT && (html_is_script_literal(c->state) || html_is_comment(c->state)))
-        return whole(c, s, read);
-    size_t i = find_tag_end(s, ends[c->element]);
+        return *c;
+    size_t i = find_tag_end(s, c->element == HTML_EL_META ? STR_EMPTY : element_tags[c->element]);
     if (i == STR_NPOS)
-        return whole(c, s, read);
+        return *c;
     *read = i;
     return (struct html_context){ 0 };
 }
 
 /* ---- URLs ---- */
 
-static struct html_context in_url(const struct html_context *c, struct str s, size_t *read)
+static struct html_context in_url(const struct html_context *c, struct str s)
 {
     struct html_context next = *c;
-    if (html_find_any(s, "#?") != STR_NPOS)
+    if (text_find_any(s, "#?") != STR_NPOS)
         next.url_part = HTML_PART_QUERY;
     else if (s.n != eat_space(s, 0) && c->url_part == HTML_PART_NONE)
         next.url_part = HTML_PART_PRE_QUERY;
-    *read = s.n;
     return next;
 }
 
 static struct html_context in_meta_content(const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c;
     for (size_t i = 0; i + 3 < s.n; i++) {
         if (!str_eq_nocase(str_sub(s, i, 3), STR("url")))
             continue;
         size_t j = eat_space(s, i + 3);
-        if (j < s.n && s.p[j] == '=') {
-            next.state = HTML_META_CONTENT_URL;
-            *read = j + 1;
-            return next;
-        }
+        if (j < s.n && s.p[j] == '=')
+            return moved(c, HTML_META_CONTENT_URL, j + 1, read);
     }
-    return whole(c, s, read);
+    return *c;
 }
 
 static struct html_context in_meta_content_url(const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c;
     size_t i = str_find_byte(s, ';');
-    if (i == STR_NPOS)
-        return whole(c, s, read);
-    next.state = HTML_META_CONTENT;
-    *read = i + 1;
-    return next;
+    return i == STR_NPOS ? *c : moved(c, HTML_META_CONTENT, i + 1, read);
 }
 
 /* ---- JavaScript ---- */
@@ -513,18 +455,12 @@ static enum html_js next_js(struct str s, enum html_js before)
 static struct html_context js_slash(struct arena *a, const struct html_context *c, struct str s, size_t i, size_t *read)
 {
     struct html_context next = *c;
-    *read = i + 1;
-    if (i + 1 < s.n && (s.p[i + 1] == '/' || s.p[i + 1] == '*')) {
-        next.state = s.p[i + 1] == '/' ? HTML_JS_LINE_COMMENT : HTML_JS_BLOCK_COMMENT;
-        *read = i + 2;
-    } else if (c->js == HTML_SLASH_REGEXP) {
-        next.state = HTML_JS_REGEXP;
-    } else if (c->js == HTML_SLASH_DIV) {
-        next.js = HTML_SLASH_REGEXP;
-    } else {
-        return fail_at(a, str_from(s, i), 32, "'/' could start a division or regexp", s.n, read);
-    }
-    return next;
+    if (i + 1 < s.n && (s.p[i + 1] == '/' || s.p[i + 1] == '*'))
+        return moved(c, s.p[i + 1] == '/' ? HTML_JS_LINE_COMMENT : HTML_JS_BLOCK_COMMENT, i + 2, read);
+    if (c->js == HTML_SLASH_UNKNOWN)
+        return fail_at(a, str_from(s, i), 32, "'/' could start a division or regexp:");
+    next.js = HTML_SLASH_REGEXP;
+    return moved(&next, c->js == HTML_SLASH_REGEXP ? HTML_JS_REGEXP : c->state, i + 1, read);
 }
 
 static struct html_context js_brace(const struct html_context *c, struct str s, size_t i, size_t *read)
@@ -548,53 +484,31 @@ static struct html_context js_brace(const struct html_context *c, struct str s, 
     return next;
 }
 
-static struct html_context js_string(const struct html_context *c, char quote, size_t i, size_t *read)
-{
-    struct html_context next = *c;
-    next.state = quote == '"' ? HTML_JS_DQ : quote == '\'' ? HTML_JS_SQ : HTML_JS_TEMPLATE;
-    next.js = HTML_SLASH_REGEXP;
-    *read = i + 1;
-    return next;
-}
-
 static struct html_context in_js(struct arena *a, const struct html_context *c, struct str s, size_t *read)
 {
     struct html_context next = *c;
-    size_t i = html_find_any(s, "\"`'/{}<-#");
+    size_t i = text_find_any(s, "\"`'/{}<-#");
     next.js = next_js(str_sub(s, 0, i == STR_NPOS ? s.n : i), c->js);
     if (i == STR_NPOS)
-        return whole(&next, s, read);
-    *read = i + 1;
-    switch (s.p[i]) {
-    case '"':
-    case '\'':
-    case '`':
-        return js_string(&next, s.p[i], i, read);
-    case '/':
-        return js_slash(a, &next, s, i, read);
-    case '{':
-    case '}':
-        return js_brace(&next, s, i, read);
-    case '<': /* "<!--", "-->" and "#!" make the rest of the line a comment */
-        if (str_starts(str_from(s, i), STR("<!--"))) {
-            next.state = HTML_JS_HTML_OPEN_COMMENT;
-            *read = i + 4;
-        }
         return next;
-    case '-':
-        if (str_starts(str_from(s, i), STR("-->"))) {
-            next.state = HTML_JS_HTML_CLOSE_COMMENT;
-            *read = i + 3;
-        }
-        return next;
-    default:
-        ASSERT(s.p[i] == '#');
-        if (i + 1 < s.n && s.p[i + 1] == '!') {
-            next.state = HTML_JS_LINE_COMMENT;
-            *read = i + 2;
-        }
-        return next;
+    char x = s.p[i];
+    if (x == '"' || x == '\'' || x == '`') {
+        next.js = HTML_SLASH_REGEXP;
+        return moved(&next, x == '"' ? HTML_JS_DQ : x == '\'' ? HTML_JS_SQ : HTML_JS_TEMPLATE, i + 1, read);
     }
+    if (x == '/')
+        return js_slash(a, &next, s, i, read);
+    if (x == '{' || x == '}')
+        return js_brace(&next, s, i, read);
+
+    /* These make the rest of the line a comment. */
+    if (str_starts(str_from(s, i), STR("<!--")))
+        return moved(&next, HTML_JS_HTML_OPEN_COMMENT, i + 4, read);
+    if (str_starts(str_from(s, i), STR("-->")))
+        return moved(&next, HTML_JS_HTML_CLOSE_COMMENT, i + 3, read);
+    if (str_starts(str_from(s, i), STR("#!")))
+        return moved(&next, HTML_JS_LINE_COMMENT, i + 2, read);
+    return moved(&next, HTML_JS, i + 1, read);
 }
 
 static struct html_context in_js_template(struct arena *a, const struct html_context *c, struct str s, size_t *read)
@@ -604,21 +518,17 @@ static struct html_context in_js_template(struct arena *a, const struct html_con
         char x = s.p[i];
         if (x == '\\') {
             if (++i == s.n)
-                return fail_at(a, s, 0, "unfinished escape sequence in JS string", s.n, read);
+                return fail_at(a, s, 0, "unfinished escape sequence in JS string:");
         } else if (x == '$' && i + 1 < s.n && s.p[i + 1] == '{') {
             if (next.braces_count == HTML_BRACES_MAX)
-                return fail_at(a, str_from(s, i), 32, "JS template literals nested too deeply", s.n, read);
+                return fail_at(a, str_from(s, i), 32, "JS template literals nested too deeply:");
             next.braces[next.braces_count++] = 0;
-            next.state = HTML_JS;
-            *read = i + 2;
-            return next;
+            return moved(&next, HTML_JS, i + 2, read);
         } else if (x == '`') {
-            next.state = HTML_JS;
-            *read = i + 1;
-            return next;
+            return moved(c, HTML_JS, i + 1, read);
         }
     }
-    return whole(c, s, read);
+    return *c;
 }
 
 /* Strings and regular expressions, up to what ends them. */
@@ -631,53 +541,42 @@ static struct html_context in_js_delimited(struct arena *a, const struct html_co
         char x = s.p[i];
         if (x == '\\') {
             if (++i == s.n)
-                return fail_at(a, s, 0, "unfinished escape sequence in JS string", s.n, read);
+                return fail_at(a, s, 0, "unfinished escape sequence in JS string:");
         } else if (regexp && (x == '[' || x == ']')) {
             charset = x == '[';
         } else if (x == end) {
             if (regexp && i > 0 && str_eq_nocase(str_sub(s, i - 1, 8), STR("</script"))) {
                 i++;
             } else if (!charset) {
-                struct html_context next = *c;
-                next.state = HTML_JS;
+                struct html_context next = moved(c, HTML_JS, i + 1, read);
                 next.js = HTML_SLASH_DIV;
-                *read = i + 1;
                 return next;
             }
         }
     }
     if (charset)
-        return fail_at(a, s, 0, "unfinished JS regexp charset", s.n, read);
-    return whole(c, s, read);
+        return fail_at(a, s, 0, "unfinished JS regexp charset:");
+    return *c;
 }
 
 static struct html_context in_block_comment(const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c;
     size_t i = str_find(s, STR("*/"));
-    if (i == STR_NPOS)
-        return whole(c, s, read);
-    next.state = c->state == HTML_JS_BLOCK_COMMENT ? HTML_JS : HTML_CSS;
-    *read = i + 2;
-    return next;
+    return i == STR_NPOS ? *c : moved(c, c->state == HTML_JS_BLOCK_COMMENT ? HTML_JS : HTML_CSS, i + 2, read);
 }
 
 static struct html_context in_line_comment(const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c;
     bool css = c->state == HTML_CSS_LINE_COMMENT;
     for (size_t i = 0; i < s.n; i++) {
         char x = s.p[i];
         struct str here = str_from(s, i);
         bool end = x == '\n' || x == '\r' || (css && x == '\f') ||
                    (!css && (str_starts(here, STR("\xE2\x80\xA8")) || str_starts(here, STR("\xE2\x80\xA9"))));
-        if (end) {
-            next.state = css ? HTML_CSS : HTML_JS;
-            *read = i;
-            return next;
-        }
+        if (end)
+            return moved(c, css ? HTML_CSS : HTML_JS, i, read);
     }
-    return whole(c, s, read);
+    return *c;
 }
 
 /* ---- CSS ---- */
@@ -702,7 +601,7 @@ static size_t skip_css_space(struct str s, size_t i)
 {
     if (i < s.n && s.p[i] == '\r' && i + 1 < s.n && s.p[i + 1] == '\n')
         return i + 2;
-    return i < s.n && is_html_space(s.p[i]) ? i + 1 : i;
+    return i < s.n && html_is_space(s.p[i]) ? i + 1 : i;
 }
 
 void html_decode_css(struct buf *out, struct str s)
@@ -737,49 +636,36 @@ void html_decode_css(struct buf *out, struct str s)
 
 static struct html_context css_url(const struct html_context *c, struct str s, size_t i, size_t *read)
 {
-    struct html_context next = *c;
-    size_t j = i + 1;
-    while (j < s.n && is_html_space(s.p[j]))
-        j++;
-    next.state = HTML_CSS_URL;
-    if (j < s.n && (s.p[j] == '"' || s.p[j] == '\'')) {
-        next.state = s.p[j] == '"' ? HTML_CSS_DQ_URL : HTML_CSS_SQ_URL;
-        j++;
-    }
-    *read = j;
-    return next;
+    size_t j = eat_space(s, i + 1);
+    if (j < s.n && (s.p[j] == '"' || s.p[j] == '\''))
+        return moved(c, s.p[j] == '"' ? HTML_CSS_DQ_URL : HTML_CSS_SQ_URL, j + 1, read);
+    return moved(c, HTML_CSS_URL, j, read);
 }
 
 static struct html_context in_css(const struct html_context *c, struct str s, size_t *read)
 {
-    struct html_context next = *c;
     for (size_t i = 0; i < s.n; i++) {
         char x = s.p[i];
         if (x == '(') {
             struct str before = str_sub(s, 0, i);
-            while (before.n > 0 && is_html_space(before.p[before.n - 1]))
+            while (before.n > 0 && html_is_space(before.p[before.n - 1]))
                 before.n--;
             if (ends_with_url(before))
                 return css_url(c, s, i, read);
         } else if (x == '/' && i + 1 < s.n && (s.p[i + 1] == '/' || s.p[i + 1] == '*')) {
-            next.state = s.p[i + 1] == '/' ? HTML_CSS_LINE_COMMENT : HTML_CSS_BLOCK_COMMENT;
-            *read = i + 2;
-            return next;
+            return moved(c, s.p[i + 1] == '/' ? HTML_CSS_LINE_COMMENT : HTML_CSS_BLOCK_COMMENT, i + 2, read);
         } else if (x == '"' || x == '\'') {
-            next.state = x == '"' ? HTML_CSS_DQ : HTML_CSS_SQ;
-            *read = i + 1;
-            return next;
+            return moved(c, x == '"' ? HTML_CSS_DQ : HTML_CSS_SQ, i + 1, read);
         }
     }
-    return whole(c, s, read);
+    return *c;
 }
 
 static void url_after(struct html_context *c, struct str s)
 {
     struct buf b = { 0 };
-    size_t read;
     html_decode_css(&b, s);
-    *c = in_url(c, buf_view(&b), &read);
+    *c = in_url(c, buf_view(&b));
     buf_deinit(&b);
 }
 
@@ -791,19 +677,15 @@ static struct html_context in_css_string(struct arena *a, const struct html_cont
     struct html_context next = *c;
     size_t k = 0, escape = 0; /* the last escape began here */
     for (;;) {
-        size_t at = html_find_any(str_from(s, k), ends), i = k + at;
+        size_t at = text_find_any(str_from(s, k), ends), i = k + at;
         if (at == STR_NPOS) {
             url_after(&next, str_from(s, k));
-            *read = s.n;
             return next;
         }
-        if (s.p[i] != '\\') {
-            next.state = HTML_CSS;
-            *read = i + 1;
-            return next;
-        }
+        if (s.p[i] != '\\')
+            return moved(&next, HTML_CSS, i + 1, read);
         if (++i == s.n)
-            return fail_at(a, s, 0, "unfinished escape sequence in CSS string", s.n, read);
+            return fail_at(a, s, 0, "unfinished escape sequence in CSS string:");
         /* The escape before this one is seen whole now; Go decodes from the start each time, to the same end. */
         url_after(&next, str_sub(s, escape, i + 1 - escape));
         escape = i - 1;
@@ -815,6 +697,7 @@ static struct html_context in_css_string(struct arena *a, const struct html_cont
 
 struct html_context html_transition(struct arena *a, const struct html_context *c, struct str s, size_t *read)
 {
+    *read = s.n; /* unless the state's function stops earlier */
     switch (c->state) {
     case HTML_TEXT:
         return in_text(c, s, read);
@@ -832,7 +715,7 @@ struct html_context html_transition(struct arena *a, const struct html_context *
         return special_end(c, s, read);
     case HTML_URL:
     case HTML_SRCSET:
-        return in_url(c, s, read);
+        return in_url(c, s);
     case HTML_META_CONTENT:
         return in_meta_content(c, s, read);
     case HTML_META_CONTENT_URL:
@@ -867,7 +750,7 @@ struct html_context html_transition(struct arena *a, const struct html_context *
     case HTML_STATES:
         break;
     }
-    return whole(c, s, read);
+    return *c;
 }
 
 /* Is a script of this type JavaScript or JSON? */
@@ -908,31 +791,21 @@ static struct html_context in_value(struct arena *a, const struct html_context *
 
 struct html_context html_after_text(struct arena *a, const struct html_context *c, struct str s, size_t *read)
 {
+    *read = s.n;
     if (c->delim == HTML_DELIM_NONE) {
         struct html_context end = special_end(c, s, read);
         if (*read == 0)
             return end;
         return html_transition(a, c, str_sub(s, 0, *read), read);
     }
-    size_t i = html_find_any(s, html_delim_ends(c->delim));
+    size_t i = text_find_any(s, html_delim_ends(c->delim));
     if (i == STR_NPOS)
         i = s.n;
-    if (c->delim == HTML_DELIM_SPACE) {
-        size_t j = html_find_any(str_sub(s, 0, i), "\"'<=`");
-        if (j != STR_NPOS) {
-            struct buf b = { 0 };
-            go_quote(&b, str_sub(s, j, 1));
-            buf_c(&b, " in unquoted attr");
-            buf_byte(&b, '\0');
-            struct html_context bad = fail_at(a, str_sub(s, 0, i), 0, buf_view(&b).p, s.n, read);
-            buf_deinit(&b);
-            return bad;
-        }
-    }
-    if (i == s.n) {
-        *read = s.n;
+    size_t bad = c->delim == HTML_DELIM_SPACE ? text_find_any(str_sub(s, 0, i), "\"'<=`") : STR_NPOS;
+    if (bad != STR_NPOS)
+        return fail_byte(a, s.p[bad], "unquoted attr", str_sub(s, 0, i), 0);
+    if (i == s.n)
         return in_value(a, c, s);
-    }
     enum html_element element = c->element;
     if (c->state == HTML_ATTR && element == HTML_EL_SCRIPT && c->attr == HTML_ATTR_SCRIPT_TYPE &&
         !is_js_type(str_sub(s, 0, i)))

@@ -49,11 +49,6 @@ static struct str rest(const struct lexer *l)
     return str_from(l->input, l->pos);
 }
 
-static bool at(const struct lexer *l, struct str s)
-{
-    return str_starts(rest(l), s);
-}
-
 static rune peek(const struct lexer *l, size_t *size)
 {
     if (l->pos >= l->input.n) {
@@ -123,8 +118,7 @@ static struct token fail_rune(struct lexer *l, const char *what, rune r)
         utf8_append(&b, r);
         buf_byte(&b, '\'');
     }
-    struct str message = arena_str_take(l->arena, &b);
-    return fail(l, message);
+    return fail(l, arena_str_take(l->arena, &b));
 }
 
 static bool has_left_trim(struct str s)
@@ -262,20 +256,7 @@ static bool at_terminator(const struct lexer *l)
 {
     size_t size;
     rune r = peek(l, &size);
-    if (is_space(r))
-        return true;
-    switch (r) {
-    case RUNE_EOF:
-    case '.':
-    case ',':
-    case '|':
-    case ':':
-    case ')':
-    case '(':
-        return true;
-    default:
-        return at(l, STR("}}"));
-    }
+    return r == RUNE_EOF || is_space(r) || (r > 0 && r < 0x80 && strchr(".,|:)(", (int)r)) || str_starts(rest(l), STR("}}"));
 }
 
 static struct token lex_word(struct lexer *l, enum token_type type)
@@ -331,12 +312,7 @@ static bool scan_number(struct lexer *l)
     if (accept(l, "."))
         while (accept(l, digits)) {
         }
-    if (decimal && accept(l, "eE")) {
-        accept(l, "+-");
-        while (accept(l, "0123456789_")) {
-        }
-    }
-    if (hex && accept(l, "pP")) {
+    if ((decimal && accept(l, "eE")) || (hex && accept(l, "pP"))) {
         accept(l, "+-");
         while (accept(l, "0123456789_")) {
         }
@@ -355,8 +331,7 @@ static struct token bad_number(struct lexer *l)
     struct buf b = { .limit_bytes = 1024 };
     buf_c(&b, "bad number syntax: ");
     go_quote(&b, str_sub(l->input, l->start, l->pos - l->start));
-    struct str message = arena_str_take(l->arena, &b);
-    return fail(l, message);
+    return fail(l, arena_str_take(l->arena, &b));
 }
 
 static struct token lex_number(struct lexer *l)
@@ -450,7 +425,6 @@ struct token lexer_next(struct lexer *l)
         return (struct token){ .type = TOKEN_EOF, .line = l->line, .value = STR("EOF") };
     return l->inside_action ? lex_inside(l) : lex_text(l);
 }
-
 
 void token_write(const struct token *t, struct buf *out)
 {

@@ -21,7 +21,7 @@
 struct definition {
     struct tree *tree;
     struct str *vars;
-    uint32_t vars_count, vars_capacity;
+    size_t vars_count, vars_capacity;
     uint32_t range_depth;
     uint32_t action_line;
 };
@@ -59,6 +59,13 @@ static void *fail(struct parser *p, const char *fmt, ...)
     p->err->line = p->tokens[0].line;
     err_wrap(p->err, "template: %.*s:%u", STR_ARG(p->def->tree->parse_name), p->tokens[0].line);
     return NULL;
+}
+
+static void *fail_quoting(struct parser *p, const char *what, struct str s)
+{
+    struct buf b = { .limit_bytes = 512 };
+    go_quote(&b, s);
+    return fail(p, "%s %s", what, arena_str_take(p->arena, &b).p);
 }
 
 static void *fail_token(struct parser *p, const struct token *t, const char *context)
@@ -140,10 +147,7 @@ static struct token peek_solid(struct parser *p)
 static bool expect(struct parser *p, enum token_type type, const char *context)
 {
     struct token t = next_solid(p);
-    if (t.type == type)
-        return true;
-    fail_token(p, &t, context);
-    return false;
+    return t.type == type || fail_token(p, &t, context);
 }
 
 static struct node *make(struct parser *p, enum node_kind kind, const struct token *t)
@@ -167,14 +171,7 @@ static bool descend(struct parser *p)
 static void push_var(struct parser *p, struct str name)
 {
     struct definition *d = p->def;
-    if (d->vars_count == d->vars_capacity) {
-        uint32_t grown = d->vars_capacity ? d->vars_capacity * 2 : 8;
-        struct str *v = arena_alloc_array(p->arena, grown, sizeof *v);
-        if (d->vars_count)
-            memcpy(v, d->vars, d->vars_count * sizeof *v);
-        d->vars = v;
-        d->vars_capacity = grown;
-    }
+    ARENA_RESERVE(p->arena, d->vars, d->vars_capacity, d->vars_count + 1);
     d->vars[d->vars_count++] = name;
 }
 
@@ -190,15 +187,8 @@ static struct tree *tree_new(struct parser *p, struct str name, struct str parse
 static bool add_tree(struct parser *p, struct tree *t)
 {
     struct tree *there = map_get(&p->out->map, t->name);
-    if (there && !tree_is_empty(there->root)) {
-        if (tree_is_empty(t->root))
-            return true;
-        struct buf b = { .limit_bytes = 512 };
-        go_quote(&b, t->name);
-        fail(p, "template: multiple definition of template %.*s", STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
-        return false;
-    }
+    if (there && !tree_is_empty(there->root))
+        return tree_is_empty(t->root) || fail_quoting(p, "template: multiple definition of template", t->name);
     map_put(&p->out->map, t->name, t);
     return true;
 }
@@ -207,12 +197,8 @@ static bool unquote(struct parser *p, const struct token *t, struct str *out)
 {
     struct buf b = { 0 };
     bool ok = go_unquote(&b, t->value, true);
-    if (ok)
-        *out = arena_str(p->arena, buf_view(&b));
-    else
-        fail(p, "invalid syntax");
-    buf_deinit(&b);
-    return ok;
+    *out = arena_str_take(p->arena, &b);
+    return ok || fail(p, "invalid syntax");
 }
 
 /* The body of a define or a block, up to its end; installs it. */
@@ -236,14 +222,19 @@ static bool parse_body(struct parser *p, struct str name, const char *context)
     return ok;
 }
 
+static bool parse_name(struct parser *p, const struct token *t, const char *context, struct str *name)
+{
+    if (t->type != TOKEN_STRING && t->type != TOKEN_RAW_STRING)
+        return fail_token(p, t, context);
+    return unquote(p, t, name);
+}
+
 static bool parse_define(struct parser *p)
 {
     static const char context[] = "define clause";
     struct token t = next_solid(p);
     struct str name;
-    if (t.type != TOKEN_STRING && t.type != TOKEN_RAW_STRING)
-        return fail_token(p, &t, context);
-    return unquote(p, &t, &name) && expect(p, TOKEN_RIGHT_DELIM, context) && parse_body(p, name, context);
+    return parse_name(p, &t, context, &name) && expect(p, TOKEN_RIGHT_DELIM, context) && parse_body(p, name, context);
 }
 
 /* ---- operands ---- */
@@ -270,7 +261,7 @@ static struct node *make_chain(struct parser *p, enum node_kind kind, const stru
 static struct node *use_variable(struct parser *p, const struct token *t)
 {
     struct definition *d = p->def;
-    for (uint32_t i = 0; i < d->vars_count; i++)
+    for (size_t i = 0; i < d->vars_count; i++)
         if (str_eq(d->vars[i], t->value))
             return make_chain(p, NODE_VARIABLE, t, t->value);
     return fail(p, "undefined variable \"%.*s\"", STR_ARG(t->value));
@@ -279,53 +270,19 @@ static struct node *use_variable(struct parser *p, const struct token *t)
 /* A rune constant: the quoted text holds exactly one character. */
 static bool char_constant(struct parser *p, struct str text, struct node_number *n)
 {
-    struct buf raw = { 0 }, b = { 0 };
-    /* Unquote as a string: the two quotes trade their need of escaping. */
-    struct str inner = str_sub(text, 1, text.n - 2);
-    buf_byte(&raw, '"');
-    bool ok = inner.n > 0;
-    for (size_t i = 0; i < inner.n && ok; i++) {
-        char c = inner.p[i];
-        if (c == '"')
-            buf_byte(&raw, '\\');
-        if (c == '\\' && i + 1 < inner.n) {
-            char e = inner.p[++i];
-            ok = e != '"';
-            if (e != '\'')
-                buf_byte(&raw, c);
-            buf_byte(&raw, e);
-            continue;
-        }
-        buf_byte(&raw, c);
-    }
-    buf_byte(&raw, '"');
-    ok = ok && go_unquote(&b, buf_view(&raw), false);
-    if (!ok) {
-        fail(p, "invalid syntax");
-    } else {
-        struct str s = buf_view(&b);
-        size_t size = 1;
-        bool byte_escape = inner.n > 1 && inner.p[0] == '\\' && (inner.p[1] == 'x' || ascii_is_digit(inner.p[1]));
-        rune r = byte_escape ? (unsigned char)s.p[0] : utf8_decode(s, &size);
-        if (size != s.n) {
-            fail(p, "malformed character constant: %.*s", STR_ARG(text));
-            ok = false;
-        }
-        *n = (struct node_number){
-            .is_int = true, .is_uint = true, .is_float = true, .i = r, .u = r, .f = (double)r
-        };
-    }
-    buf_deinit(&raw);
-    buf_deinit(&b);
-    return ok;
-}
+    struct buf b = { 0 };
+    struct str rest = str_sub(text, 1, text.n - 2);
+    size_t count = 0, size;
+    bool ok = rest.n > 0;
+    for (; ok && rest.n > 0; count++)
+        ok = go_unquote_char(&b, &rest, '\'');
 
-static bool has_any(struct str s, const char *set)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (strchr(set, s.p[i]))
-            return true;
-    return false;
+    rune r = !ok ? 0 : b.n == 1 ? (unsigned char)b.p[0] : utf8_decode(buf_view(&b), &size);
+    buf_deinit(&b);
+    *n = (struct node_number){ .is_int = true, .is_float = true, .i = r, .f = (double)r };
+    if (!ok)
+        return fail(p, "invalid syntax");
+    return count == 1 || fail(p, "malformed character constant: %.*s", STR_ARG(text));
 }
 
 /* "2i", "1+2i": only printing and comparing such a value makes sense, and hardly that. */
@@ -339,27 +296,11 @@ static bool imaginary(struct str text, struct node_number *n)
         if ((body.p[i] == '+' || body.p[i] == '-') && !strchr("eEpP", body.p[i - 1]))
             cut = i;
     double re = 0, im = 0;
-    bool range;
-    if ((cut > 0 && !num_parse_f64(str_sub(body, 0, cut), &re, &range)) ||
-        !num_parse_f64(str_from(body, cut), &im, &range))
+    if ((cut > 0 && !num_parse_f64(str_sub(body, 0, cut), &re, NULL)) ||
+        !num_parse_f64(str_from(body, cut), &im, NULL))
         return false;
     *n = (struct node_number){ .is_complex = true, .re = re, .f = im };
     return true;
-}
-
-static void float_number(double f, struct node_number *n)
-{
-    n->is_float = true;
-    n->f = f;
-    /* Conversion is defined only inside the target's range; what lies outside is no integer anyway. */
-    if (f >= -9223372036854775808.0 && f < 9223372036854775808.0 && (double)(int64_t)f == f) {
-        n->is_int = true;
-        n->i = (int64_t)f;
-    }
-    if (f >= 0 && f < 18446744073709551616.0 && (double)(uint64_t)f == f) {
-        n->is_uint = true;
-        n->u = (uint64_t)f;
-    }
 }
 
 static bool number_value(struct parser *p, const struct token *t, struct node_number *n)
@@ -369,28 +310,23 @@ static bool number_value(struct parser *p, const struct token *t, struct node_nu
         return char_constant(p, text, n);
     if (imaginary(text, n))
         return true;
-    n->is_uint = num_parse_u64(text, 0, &n->u);
+    uint64_t u;
+    n->is_float = true;
     n->is_int = num_parse_i64(text, 0, &n->i);
-    if (n->is_int && n->i == 0)
-        n->is_uint = true;
-    if (n->is_int || n->is_uint) {
-        n->is_float = true;
-        n->f = n->is_int ? (double)n->i : (double)n->u;
+    if (n->is_int || num_parse_u64(text, 0, &u)) {
+        n->f = n->is_int ? (double)n->i : (double)u;
         return true;
     }
-    double f = 0;
-    bool range = false;
+
     /* Underscores are legal in a float only with a base prefix, which num_parse_f64 refuses altogether. */
-    if (num_parse_f64(text, &f, &range)) {
-        if (has_any(text, ".eEpP")) {
-            float_number(f, n);
-            return true;
-        }
-        fail(p, "integer overflow: \"%.*s\"", STR_ARG(text));
-        return false;
-    }
-    fail(p, "illegal number syntax: \"%.*s\"", STR_ARG(text));
-    return false;
+    if (!num_parse_f64(text, &n->f, NULL))
+        return fail(p, "illegal number syntax: \"%.*s\"", STR_ARG(text));
+    if (text_find_any(text, ".eEpP") == STR_NPOS)
+        return fail(p, "integer overflow: \"%.*s\"", STR_ARG(text));
+    /* Conversion is defined only inside the target's range; what lies outside is no integer anyway. */
+    n->is_int = n->f >= -9223372036854775808.0 && n->f < 9223372036854775808.0 && (double)(int64_t)n->f == n->f;
+    n->i = n->is_int ? (int64_t)n->f : 0;
+    return true;
 }
 
 static struct node *parse_number(struct parser *p, const struct token *t)
@@ -467,32 +403,20 @@ static struct node *parse_operand(struct parser *p)
     if (!n || first.type != TOKEN_FIELD)
         return n;
     struct buf b = { 0 };
-    uint32_t fields = 0;
     if (n->kind == NODE_FIELD || n->kind == NODE_VARIABLE)
         node_write(n, &b);
-    while (peek(p).type == TOKEN_FIELD) {
+    while (peek(p).type == TOKEN_FIELD)
         buf_str(&b, next(p).value);
-        fields++;
-    }
-    ASSERT(fields > 0);
-    struct node *out = NULL;
-    struct str text = arena_str(p->arena, buf_view(&b));
-    buf_reset(&b);
-    if (n->kind == NODE_VARIABLE) {
-        out = make_chain(p, NODE_VARIABLE, &first, text);
-    } else if (n->kind == NODE_FIELD) {
-        out = make_chain(p, NODE_FIELD, &first, str_from(text, 1));
-    } else if (is_literal(n)) {
-        node_write(n, &b);
-        struct buf q = { .limit_bytes = 512 };
-        go_quote(&q, buf_view(&b));
-        fail(p, "unexpected . after term %.*s", STR_ARG(buf_view(&q)));
-        buf_deinit(&q);
-    } else {
-        out = make_chain(p, NODE_CHAIN, &first, str_from(text, 1));
-        out->u.chain.node = n;
-    }
-    buf_deinit(&b);
+    struct str text = arena_str_take(p->arena, &b);
+
+    if (n->kind == NODE_VARIABLE)
+        return make_chain(p, NODE_VARIABLE, &first, text);
+    if (n->kind == NODE_FIELD)
+        return make_chain(p, NODE_FIELD, &first, str_from(text, 1));
+    if (is_literal(n))
+        return fail_quoting(p, "unexpected . after term", str_c(node_text(p->arena, n)));
+    struct node *out = make_chain(p, NODE_CHAIN, &first, str_from(text, 1));
+    out->u.chain.node = n;
     return out;
 }
 
@@ -523,15 +447,11 @@ static struct node *parse_command(struct parser *p)
 
 static bool check_pipeline(struct parser *p, const struct node *pipe, const char *context)
 {
-    if (pipe->u.pipe.cmds_count == 0) {
-        fail(p, "missing value for %s", context);
-        return false;
-    }
+    if (pipe->u.pipe.cmds_count == 0)
+        return fail(p, "missing value for %s", context);
     for (uint32_t i = 1; i < pipe->u.pipe.cmds_count; i++)
-        if (is_literal(pipe->u.pipe.cmds[i]->u.list.v[0])) {
-            fail(p, "non executable command in pipeline stage %u", i + 1);
-            return false;
-        }
+        if (is_literal(pipe->u.pipe.cmds[i]->u.list.v[0]))
+            return fail(p, "non executable command in pipeline stage %u", i + 1);
     return true;
 }
 
@@ -568,15 +488,11 @@ static bool parse_declarations(struct parser *p, struct node *pipe, const char *
         }
         next_solid(p);
         declare(p, pipe, &v);
-        if (!range || pipe->u.pipe.decl_count >= 2) {
-            fail(p, "too many declarations in %s", context);
-            return false;
-        }
+        if (!range || pipe->u.pipe.decl_count >= 2)
+            return fail(p, "too many declarations in %s", context);
         t = peek_solid(p);
-        if (t.type != TOKEN_VARIABLE && t.type != TOKEN_RIGHT_DELIM && t.type != TOKEN_RIGHT_PAREN) {
-            fail(p, "range can only initialize variables");
-            return false;
-        }
+        if (t.type != TOKEN_VARIABLE && t.type != TOKEN_RIGHT_DELIM && t.type != TOKEN_RIGHT_PAREN)
+            return fail(p, "range can only initialize variables");
     }
 }
 
@@ -611,12 +527,18 @@ static struct node *parse_pipeline(struct parser *p, const char *context, enum t
 
 static struct node *parse_jump(struct parser *p, enum node_kind kind, const struct token *word, const char *name)
 {
-    struct token t = next_solid(p);
-    if (t.type != TOKEN_RIGHT_DELIM)
-        return fail_token(p, &t, name);
+    if (!expect(p, TOKEN_RIGHT_DELIM, name))
+        return NULL;
     if (p->def->range_depth == 0)
         return fail(p, "%s outside {{range}}", name);
     return make(p, kind, word);
+}
+
+/* A word that nothing may follow. */
+static struct node *parse_closed(struct parser *p, enum node_kind kind, const char *context)
+{
+    struct token t = next_solid(p);
+    return t.type == TOKEN_RIGHT_DELIM ? make(p, kind, &t) : fail_token(p, &t, context);
 }
 
 static struct node *parse_else(struct parser *p)
@@ -625,66 +547,23 @@ static struct node *parse_else(struct parser *p)
     /* "{{else if" is an else whose own if follows: parse_control finds the word pending. */
     if (t.type == TOKEN_IF || t.type == TOKEN_WITH)
         return make(p, NODE_ELSE, &t);
-    t = next_solid(p);
-    if (t.type != TOKEN_RIGHT_DELIM)
-        return fail_token(p, &t, "else");
-    return make(p, NODE_ELSE, &t);
+    return parse_closed(p, NODE_ELSE, "else");
 }
 
-static struct node *parse_end(struct parser *p)
+/* A block is a definition and a call of it, whose pipeline may not be missing. */
+static struct node *parse_template(struct parser *p, bool block)
 {
+    const char *context = block ? "block clause" : "template clause";
     struct token t = next_solid(p);
-    if (t.type != TOKEN_RIGHT_DELIM)
-        return fail_token(p, &t, "end");
-    return make(p, NODE_END, &t);
-}
-
-static bool parse_name(struct parser *p, const struct token *t, const char *context, struct str *name)
-{
-    if (t->type != TOKEN_STRING && t->type != TOKEN_RAW_STRING)
-        return fail_token(p, t, context);
-    return unquote(p, t, name);
-}
-
-static struct node *parse_block(struct parser *p)
-{
-    static const char context[] = "block clause";
-    struct token t = next_solid(p);
-    struct str name;
-    if (!parse_name(p, &t, context, &name))
-        return NULL;
-    struct node *pipe = parse_pipeline(p, context, TOKEN_RIGHT_DELIM);
-    if (!pipe || !parse_body(p, name, context))
-        return NULL;
     struct node *n = make(p, NODE_TEMPLATE, &t);
-    n->u.tmpl.name = name;
-    n->u.tmpl.pipe = pipe;
-    return n;
-}
-
-static struct node *parse_template(struct parser *p)
-{
-    static const char context[] = "template clause";
-    struct token t = next_solid(p);
-    struct str name;
-    struct node *pipe = NULL;
-    if (!parse_name(p, &t, context, &name))
+    if (!parse_name(p, &t, context, &n->u.tmpl.name))
         return NULL;
-    if (next_solid(p).type != TOKEN_RIGHT_DELIM) {
-        backup(p);
-        pipe = parse_pipeline(p, context, TOKEN_RIGHT_DELIM);
-        if (!pipe)
-            return NULL;
+    if (!block && peek_solid(p).type == TOKEN_RIGHT_DELIM) {
+        next(p);
+        return n;
     }
-    struct node *n = make(p, NODE_TEMPLATE, &t);
-    n->u.tmpl.name = name;
-    n->u.tmpl.pipe = pipe;
-    return n;
-}
-
-static const char *control_name(enum node_kind kind)
-{
-    return kind == NODE_IF ? "if" : kind == NODE_RANGE ? "range" : "with";
+    n->u.tmpl.pipe = parse_pipeline(p, context, TOKEN_RIGHT_DELIM);
+    return n->u.tmpl.pipe && (!block || parse_body(p, n->u.tmpl.name, context)) ? n : NULL;
 }
 
 /* The else branch of n, whose ELSE node is given; leaves the token after the closing end. */
@@ -711,8 +590,8 @@ static struct node *parse_control(struct parser *p, enum node_kind kind)
 {
     if (!descend(p))
         return NULL;
-    uint32_t mark = p->def->vars_count;
-    struct node *pipe = parse_pipeline(p, control_name(kind), TOKEN_RIGHT_DELIM);
+    size_t mark = p->def->vars_count;
+    struct node *pipe = parse_pipeline(p, node_control_name(kind), TOKEN_RIGHT_DELIM);
     if (!pipe)
         return NULL;
     struct node *n = node_new(p->arena, kind, p->def->tree, pipe->pos, pipe->line);
@@ -741,8 +620,6 @@ static const struct node *plain_field(const struct node *pipe)
 static struct node *parse_action(struct parser *p)
 {
     struct token t = next_solid(p);
-    if (t.type == TOKEN_BLOCK)
-        return parse_block(p);
     if (t.type == TOKEN_BREAK)
         return parse_jump(p, NODE_BREAK, &t, "{{break}}");
     if (t.type == TOKEN_CONTINUE)
@@ -750,15 +627,15 @@ static struct node *parse_action(struct parser *p)
     if (t.type == TOKEN_ELSE)
         return parse_else(p);
     if (t.type == TOKEN_END)
-        return parse_end(p);
+        return parse_closed(p, NODE_END, "end");
     if (t.type == TOKEN_IF)
         return parse_control(p, NODE_IF);
     if (t.type == TOKEN_RANGE)
         return parse_control(p, NODE_RANGE);
     if (t.type == TOKEN_WITH)
         return parse_control(p, NODE_WITH);
-    if (t.type == TOKEN_TEMPLATE)
-        return parse_template(p);
+    if (t.type == TOKEN_TEMPLATE || t.type == TOKEN_BLOCK)
+        return parse_template(p, t.type == TOKEN_BLOCK);
     backup(p);
     t = peek(p);
     struct node *pipe = parse_pipeline(p, "command", TOKEN_RIGHT_DELIM);
@@ -818,10 +695,8 @@ static bool parse_text(struct parser *p)
         struct node *n = parse_item(p);
         if (!n)
             return false;
-        if (n->kind == NODE_END || n->kind == NODE_ELSE) {
-            fail(p, "unexpected %s", n->kind == NODE_END ? "{{end}}" : "{{else}}");
-            return false;
-        }
+        if (n->kind == NODE_END || n->kind == NODE_ELSE)
+            return fail(p, "unexpected %s", n->kind == NODE_END ? "{{end}}" : "{{else}}");
         node_append(p->arena, tree->root, n);
     }
     return add_tree(p, tree);

@@ -5,6 +5,7 @@
  * can make deep: PRINT_DEPTH_MAX ends it.
  *
  * Invariant: methods (Stringers) are not called while a bad verb is being reported, as in Go. */
+#include "base/bytes.h"
 #include "template/func_int.h"
 #include "template/value.h"
 
@@ -66,6 +67,11 @@ static struct str cut(const struct fmt *f, struct str s)
 
 /* ---- basic kinds ---- */
 
+static bool is_one_of(rune verb, const char *verbs)
+{
+    return verb > 0 && verb < 0x80 && strchr(verbs, (int)verb);
+}
+
 static void format_hex_bytes(struct fmt *f, struct str s, const char *digits)
 {
     size_t n = f->has_prec && (size_t)f->prec < s.n ? (size_t)f->prec : s.n;
@@ -85,10 +91,8 @@ static void format_hex_bytes(struct fmt *f, struct str s, const char *digits)
     for (size_t i = 0; i < n; i++) {
         if (f->space && i > 0)
             buf_byte(f->out, ' ');
-        if (f->sharp && (i == 0 || f->space)) {
-            buf_byte(f->out, '0');
-            buf_byte(f->out, digits[16]);
-        }
+        if (f->sharp && (i == 0 || f->space))
+            buf_printf(f->out, "0%c", digits[16]);
         unsigned char c = (unsigned char)s.p[i];
         buf_byte(f->out, digits[c >> 4]);
         buf_byte(f->out, digits[c & 15]);
@@ -111,24 +115,19 @@ static bool can_backquote(struct str s)
     return true;
 }
 
-/* Go's quoting with everything above ASCII escaped. */
-static void quote_ascii(struct buf *out, struct str s)
+/* With the + flag, everything above ASCII in a quoted text is escaped. */
+static void escape_non_ascii(struct buf *b)
 {
-    struct buf q = { 0 };
-    go_quote(&q, s);
-    struct str rest = buf_view(&q);
-    while (rest.n > 0) {
-        size_t size;
-        rune r = utf8_decode(rest, &size);
+    struct buf quoted = *b;
+    *b = (struct buf){ .limit_bytes = quoted.limit_bytes, .overflow = quoted.overflow };
+    for (size_t at = 0, size; at < quoted.n; at += size) {
+        rune r = utf8_decode(str_from(buf_view(&quoted), at), &size);
         if (r < 0x80)
-            buf_byte(out, (char)r);
-        else if (r < 0x10000)
-            buf_printf(out, "\\u%04x", r);
+            buf_byte(b, (char)r);
         else
-            buf_printf(out, "\\U%08x", r);
-        rest = str_from(rest, size);
+            buf_printf(b, r < 0x10000 ? "\\u%04x" : "\\U%08x", r);
     }
-    buf_deinit(&q);
+    buf_deinit(&quoted);
 }
 
 static void format_quoted(struct fmt *f, struct str s)
@@ -139,15 +138,27 @@ static void format_quoted(struct fmt *f, struct str s)
         buf_byte(&b, '`');
         buf_str(&b, s);
         buf_byte(&b, '`');
-    } else if (f->plus) {
-        quote_ascii(&b, s);
     } else {
         go_quote(&b, s);
+        if (f->plus)
+            escape_non_ascii(&b);
     }
     if (b.overflow)
         f->out->overflow = true;
     pad(f, buf_view(&b));
     buf_deinit(&b);
+}
+
+/* "int=3", as diagnostics show a value. */
+static void print_typed(struct fmt *f, const struct tval *v)
+{
+    if (tval_is_nil(v)) {
+        buf_c(f->out, "<nil>");
+        return;
+    }
+    buf_str(f->out, tval_type_name(v));
+    buf_byte(f->out, '=');
+    print_value(f, v, 'v', true);
 }
 
 static void bad_verb(struct fmt *f, const struct tval *v, rune verb)
@@ -156,46 +167,27 @@ static void bad_verb(struct fmt *f, const struct tval *v, rune verb)
     buf_c(f->out, "%!");
     utf8_append(f->out, verb);
     buf_byte(f->out, '(');
-    if (v->kind == TVAL_NONE || v->kind == TVAL_NIL) {
-        buf_c(f->out, "<nil>");
-    } else {
-        buf_str(f->out, tval_type_name(v));
-        buf_byte(f->out, '=');
-        print_value(f, v, 'v', true);
-    }
+    print_typed(f, v);
     buf_byte(f->out, ')');
     f->erroring = false;
 }
 
 static void format_string(struct fmt *f, const struct tval *v, struct str s, rune verb)
 {
-    switch (verb) {
-    case 'v':
-        if (f->sharp_v)
-            format_quoted(f, s);
-        else
-            pad(f, cut(f, s));
-        break;
-    case 's':
-        pad(f, cut(f, s));
-        break;
-    case 'x':
-        format_hex_bytes(f, s, lower_digits);
-        break;
-    case 'X':
-        format_hex_bytes(f, s, upper_digits);
-        break;
-    case 'q':
+    if (verb == 'q' || (verb == 'v' && f->sharp_v))
         format_quoted(f, s);
-        break;
-    default:
+    else if (verb == 'v' || verb == 's')
+        pad(f, cut(f, s));
+    else if (verb == 'x' || verb == 'X')
+        format_hex_bytes(f, s, verb == 'x' ? lower_digits : upper_digits);
+    else
         bad_verb(f, v, verb);
-    }
 }
 
 /* Digits right to left, then what stands before them. */
-static void format_integer(struct fmt *f, uint64_t u, unsigned base, bool is_signed, rune verb, const char *digits)
+static void format_integer(struct fmt *f, uint64_t u, unsigned base, bool is_signed, rune verb)
 {
+    const char *digits = verb == 'X' ? upper_digits : lower_digits;
     bool negative = is_signed && (int64_t)u < 0;
     if (negative)
         u = 0 - u;
@@ -203,10 +195,7 @@ static void format_integer(struct fmt *f, uint64_t u, unsigned base, bool is_sig
     if (f->has_prec) {
         prec = f->prec;
         if (prec == 0 && u == 0) {
-            bool zero = f->zero;
-            f->zero = false;
-            fill(f, f->width);
-            f->zero = zero;
+            pad_spaces(f, STR_EMPTY);
             return;
         }
     } else if (f->zero && !f->minus && f->has_width) {
@@ -218,29 +207,23 @@ static void format_integer(struct fmt *f, uint64_t u, unsigned base, bool is_sig
         raw[--at] = digits[u % base];
     while ((u /= base) > 0);
     int64_t zeros = prec - (int64_t)(sizeof raw - at);
+    const char *sign = negative ? "-" : f->plus ? "+" : f->space ? " " : NULL;
     if (!f->has_width && !f->sharp && zeros <= 0 && verb != 'O') { /* nearly always: nothing to build */
-        if (negative || f->plus || f->space)
-            buf_byte(f->out, negative ? '-' : f->plus ? '+' : ' ');
+        buf_c(f->out, sign);
         buf_append(f->out, raw + at, sizeof raw - at);
         return;
     }
+
     struct buf b = { 0 };
-    if (negative)
-        buf_byte(&b, '-');
-    else if (f->plus)
-        buf_byte(&b, '+');
-    else if (f->space)
-        buf_byte(&b, ' ');
+    buf_c(&b, sign);
     if (verb == 'O')
         buf_c(&b, "0o");
     if (f->sharp && base == 2)
         buf_c(&b, "0b");
     if (f->sharp && base == 8 && zeros <= 0 && raw[at] != '0')
         buf_byte(&b, '0');
-    if (f->sharp && base == 16) {
-        buf_byte(&b, '0');
-        buf_byte(&b, digits[16]);
-    }
+    if (f->sharp && base == 16)
+        buf_c(&b, verb == 'X' ? "0X" : "0x");
     if (zeros > 0)
         buf_fill(&b, '0', (size_t)zeros);
     buf_append(&b, raw + at, sizeof raw - at);
@@ -250,18 +233,8 @@ static void format_integer(struct fmt *f, uint64_t u, unsigned base, bool is_sig
 
 static void format_unicode(struct fmt *f, uint64_t u)
 {
-    char raw[16];
-    size_t at = sizeof raw;
-    uint64_t rest = u;
-    do
-        raw[--at] = upper_digits[rest % 16];
-    while ((rest /= 16) > 0);
     struct buf b = { 0 };
-    buf_c(&b, "U+");
-    int64_t zeros = (f->has_prec && f->prec > 4 ? f->prec : 4) - (int64_t)(sizeof raw - at);
-    if (zeros > 0)
-        buf_fill(&b, '0', (size_t)zeros);
-    buf_append(&b, raw + at, sizeof raw - at);
+    buf_printf(&b, "U+%.*llX", f->has_prec && f->prec > 4 ? (int)f->prec : 4, (unsigned long long)u);
     if (f->sharp && u <= 0x10FFFF && rune_is_printable((rune)u)) {
         buf_c(&b, " '");
         utf8_append(&b, (rune)u);
@@ -275,26 +248,11 @@ static void format_rune(struct fmt *f, uint64_t u, bool quoted)
 {
     struct buf b = { 0 }, q = { 0 };
     utf8_append(&b, u > 0x10FFFF ? RUNE_ERROR : (rune)u);
-    if (!quoted) {
-        pad(f, buf_view(&b));
-    } else {
-        /* 'x' quotes as "x" does, but for the two quotes themselves. */
-        struct buf s = { 0 };
-        if (f->plus)
-            quote_ascii(&s, buf_view(&b));
-        else
-            go_quote(&s, buf_view(&b));
-        buf_byte(&q, '\'');
-        if (u == '"')
-            buf_byte(&q, '"');
-        else if (u == '\'')
-            buf_c(&q, "\\'");
-        else
-            buf_str(&q, str_sub(buf_view(&s), 1, s.n - 2));
-        buf_byte(&q, '\'');
-        pad(f, buf_view(&q));
-        buf_deinit(&s);
-    }
+    if (quoted)
+        go_quote_rune(&q, buf_view(&b));
+    if (quoted && f->plus)
+        escape_non_ascii(&q);
+    pad(f, buf_view(quoted ? &q : &b));
     buf_deinit(&b);
     buf_deinit(&q);
 }
@@ -303,43 +261,19 @@ static void format_int(struct fmt *f, const struct tval *v, rune verb)
 {
     bool is_signed = v->kind == TVAL_INT;
     uint64_t u = is_signed ? (uint64_t)v->v.i : v->v.u;
-    switch (verb) {
-    case 'v':
-        if (f->sharp_v && !is_signed) {
-            bool sharp = f->sharp;
-            f->sharp = true;
-            format_integer(f, u, 16, false, 'v', lower_digits);
-            f->sharp = sharp;
-            break;
-        }
-        format_integer(f, u, 10, is_signed, verb, lower_digits);
-        break;
-    case 'd':
-        format_integer(f, u, 10, is_signed, verb, lower_digits);
-        break;
-    case 'b':
-        format_integer(f, u, 2, is_signed, verb, lower_digits);
-        break;
-    case 'o':
-    case 'O':
-        format_integer(f, u, 8, is_signed, verb, lower_digits);
-        break;
-    case 'x':
-        format_integer(f, u, 16, is_signed, verb, lower_digits);
-        break;
-    case 'X':
-        format_integer(f, u, 16, is_signed, verb, upper_digits);
-        break;
-    case 'c':
-        format_rune(f, u, false);
-        break;
-    case 'q':
-        format_rune(f, u, true);
-        break;
-    case 'U':
+    if (verb == 'v' && f->sharp_v && !is_signed) {
+        struct fmt sharp = *f;
+        sharp.sharp = true;
+        format_integer(&sharp, u, 16, false, verb);
+    } else if (verb == 'v' || verb == 'd') {
+        format_integer(f, u, 10, is_signed, verb);
+    } else if (is_one_of(verb, "boOxX")) {
+        format_integer(f, u, verb == 'b' ? 2 : verb == 'o' || verb == 'O' ? 8 : 16, is_signed, verb);
+    } else if (verb == 'c' || verb == 'q') {
+        format_rune(f, u, verb == 'q');
+    } else if (verb == 'U') {
         format_unicode(f, u);
-        break;
-    default:
+    } else {
         bad_verb(f, v, verb);
     }
 }
@@ -371,8 +305,7 @@ static void write_hex_float(struct buf *out, double v, int64_t prec)
 /* Go's %b of a float: mantissa and binary exponent, both decimal. */
 static void write_binary_float(struct buf *out, double v)
 {
-    uint64_t bits;
-    memcpy(&bits, &v, sizeof bits);
+    uint64_t bits = f64_bits(v);
     int64_t exp = (int64_t)((bits >> 52) & 0x7FF);
     uint64_t mantissa = bits & ((UINT64_C(1) << 52) - 1);
     if (exp == 0)
@@ -380,8 +313,6 @@ static void write_binary_float(struct buf *out, double v)
     else
         mantissa |= UINT64_C(1) << 52;
     exp -= 1023 + 52;
-    if (bits >> 63)
-        buf_byte(out, '-');
     buf_u64(out, mantissa);
     buf_printf(out, "p%+lld", (long long)exp);
 }
@@ -436,10 +367,10 @@ static void pad_number(struct fmt *f, struct buf *num)
     pad(f, s);
 }
 
-static void format_double(struct fmt *f, double v, rune verb, int64_t prec)
+static void format_double(struct fmt *f, double v, rune verb)
 {
-    if (f->has_prec)
-        prec = f->prec;
+    int64_t prec = f->has_prec ? f->prec : is_one_of(verb, "fFeE") ? 6 : -1;
+    verb = verb == 'v' ? 'g' : verb;
     struct buf num = { 0 };
     bool negative = signbit(v) && !isnan(v);
     double abs = negative ? -v : v;
@@ -471,42 +402,13 @@ static void format_double(struct fmt *f, double v, rune verb, int64_t prec)
     buf_deinit(&num);
 }
 
-/* False: no verb of floats. */
-static bool format_float_verb(struct fmt *f, double d, rune verb)
-{
-    switch (verb) {
-    case 'v':
-        format_double(f, d, 'g', -1);
-        return true;
-    case 'b':
-    case 'g':
-    case 'G':
-    case 'x':
-    case 'X':
-        format_double(f, d, verb, -1);
-        return true;
-    case 'f':
-    case 'F':
-    case 'e':
-    case 'E':
-        format_double(f, d, verb, 6);
-        return true;
-    default:
-        return false;
-    }
-}
-
 static void format_complex(struct fmt *f, const struct tval *v, rune verb)
 {
-    if (!strchr("vbgGxXfFeE", (int)(verb < 0x80 ? verb : 1))) {
-        bad_verb(f, v, verb);
-        return;
-    }
     bool plus = f->plus;
     buf_byte(f->out, '(');
-    (void)format_float_verb(f, v->v.c.re, verb);
+    format_double(f, v->v.c.re, verb);
     f->plus = true;
-    (void)format_float_verb(f, v->v.c.im, verb);
+    format_double(f, v->v.c.im, verb);
     buf_c(f->out, "i)");
     f->plus = plus;
 }
@@ -567,11 +469,6 @@ static void print_elements(struct fmt *f, const struct tval *v, rune verb)
     buf_byte(f->out, f->sharp_v ? '}' : ']');
 }
 
-static bool takes_text(rune verb)
-{
-    return verb == 'v' || verb == 's' || verb == 'x' || verb == 'X' || verb == 'q';
-}
-
 static void format_text_of(struct fmt *f, const struct tval *v, rune verb)
 {
     struct buf b = { 0 };
@@ -595,7 +492,7 @@ static void print_nil(struct fmt *f, const struct tval *v, rune verb, bool top)
 static void print_place(struct fmt *f, const void *place, rune verb)
 {
     struct tval address = { .kind = TVAL_UINT, .v.u = (uintptr_t)place };
-    if (verb < 0x80 && strchr("bodxX", (int)verb)) {
+    if (is_one_of(verb, "bodxX")) {
         format_int(f, &address, verb);
         return;
     }
@@ -614,10 +511,7 @@ static void print_place(struct fmt *f, const void *place, rune verb)
 static void print_time(struct fmt *f, const struct tval *v, rune verb)
 {
     if (f->sharp_v) {
-        struct buf b = { 0 };
-        tval_time_go_syntax(v, &b);
-        buf_str(f->out, buf_view(&b));
-        buf_deinit(&b);
+        tval_time_go_syntax(v, f->out);
         return;
     }
     const struct tval_time *t = &v->v.time;
@@ -640,7 +534,7 @@ static void print_value(struct fmt *f, const struct tval *v, rune verb, bool top
         f->out->overflow = true;
         return;
     }
-    if (v->class && v->class->string && !f->erroring && !f->sharp_v && takes_text(verb)) {
+    if (v->class && v->class->string && !f->erroring && !f->sharp_v && is_one_of(verb, "vsxXq")) {
         format_text_of(f, v, verb);
         return;
     }
@@ -661,11 +555,13 @@ static void print_value(struct fmt *f, const struct tval *v, rune verb, bool top
         format_int(f, v, verb);
         break;
     case TVAL_FLOAT:
-        if (!format_float_verb(f, v->v.f, verb))
-            bad_verb(f, v, verb);
-        break;
     case TVAL_COMPLEX:
-        format_complex(f, v, verb);
+        if (!is_one_of(verb, "vbgGxXfFeE"))
+            bad_verb(f, v, verb);
+        else if (v->kind == TVAL_FLOAT)
+            format_double(f, v->v.f, verb);
+        else
+            format_complex(f, v, verb);
         break;
     case TVAL_STR:
         format_string(f, v, v->v.s, verb);
@@ -834,18 +730,14 @@ static void parse_precision(struct fmt *f, struct directive *d)
         d->after_index = false;
         return;
     }
-    f->has_prec = parse_number(d, &f->prec);
-    if (!f->has_prec) {
-        f->prec = 0;
-        f->has_prec = true;
-    }
+    parse_number(d, &f->prec); /* none is 0 */
+    f->has_prec = true;
 }
 
 static void print_argument(struct fmt *f, const struct tval *v, rune verb)
 {
     if (verb == 'T') {
-        bool nil = v->kind == TVAL_NONE || v->kind == TVAL_NIL;
-        pad(f, nil ? STR("<nil>") : cut(f, tval_type_name(v)));
+        pad(f, tval_is_nil(v) ? STR("<nil>") : cut(f, tval_type_name(v)));
         return;
     }
     if (verb == 'v' || verb == 'w') {
@@ -903,16 +795,9 @@ static void print_extra(struct fmt *f, const struct directive *d)
     clear_flags(f);
     buf_c(f->out, "%!(EXTRA ");
     for (size_t i = d->arg; i < d->args_count; i++) {
-        const struct tval *v = &d->args[i];
         if (i > d->arg)
             buf_c(f->out, ", ");
-        if (v->kind == TVAL_NONE || v->kind == TVAL_NIL) {
-            buf_c(f->out, "<nil>");
-            continue;
-        }
-        buf_str(f->out, tval_type_name(v));
-        buf_byte(f->out, '=');
-        print_value(f, v, 'v', true);
+        print_typed(f, &d->args[i]);
     }
     buf_byte(f->out, ')');
 }
@@ -936,17 +821,29 @@ void format_printf(struct buf *out, struct str format, const struct tval *args, 
         print_extra(&f, &d);
 }
 
-void format_print(struct buf *out, const struct tval *args, size_t n)
+static void print_joined(struct fmt *f, const struct tval *args, size_t n, const struct tval *missing)
 {
-    struct fmt f = { .out = out };
-    bool previous = false;
+    bool previous = true;
     for (size_t i = 0; i < n; i++) {
-        bool string = args[i].kind == TVAL_STR;
-        if (i > 0 && !string && !previous)
-            buf_byte(out, ' ');
-        print_value(&f, &args[i], 'v', true);
+        const struct tval *v = tval_is_nil(&args[i]) ? missing : &args[i];
+        if (!v)
+            continue;
+        bool string = v->kind == TVAL_STR;
+        if (!string && !previous)
+            buf_byte(f->out, ' ');
+        print_value(f, v, 'v', true);
         previous = string;
     }
+}
+
+void format_print(struct buf *out, const struct tval *args, size_t n)
+{
+    print_joined(&(struct fmt){ .out = out }, args, n, &(struct tval){ .kind = TVAL_NIL });
+}
+
+void format_plain(struct buf *out, const struct tval *args, size_t n, const struct tval *missing)
+{
+    print_joined(&(struct fmt){ .out = out, .plain = true }, args, n, missing);
 }
 
 void format_println(struct buf *out, const struct tval *args, size_t n)

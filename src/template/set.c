@@ -147,7 +147,6 @@ static void drop_texts(struct map *m)
     for (size_t i = 0; (c = map_next(m, &i)) != NULL;)
         compiled_free(c);
     map_deinit(m);
-    *m = (struct map){ 0 };
 }
 
 static void drop_regexes(struct template_renderer *r)
@@ -156,7 +155,6 @@ static void drop_regexes(struct template_renderer *r)
     for (size_t i = 0; (re = map_next(&r->regexes, &i)) != NULL;)
         regex_release(re);
     map_deinit(&r->regexes);
-    r->regexes = (struct map){ 0 };
 }
 
 static void drop_cache(struct template_renderer *r)

@@ -61,9 +61,11 @@ static struct tval moved(const struct tval *self, struct wire_time t)
     return v;
 }
 
-static void civil_of(const struct tval *v, struct civil *c)
+static struct civil civil_of(const struct tval *v)
 {
-    civil_from_unix(v->v.time.t.s, v->v.time.t.ns, v->v.time.offset_s, c);
+    struct civil c;
+    civil_from_unix(v->v.time.t.s, v->v.time.t.ns, v->v.time.offset_s, &c);
+    return c;
 }
 
 static void time_string(const struct tval *self, struct buf *out)
@@ -74,15 +76,13 @@ static void time_string(const struct tval *self, struct buf *out)
 }
 
 #define METHOD(name_)                                                                              \
-    static bool name_(struct tval_call *c, const struct tval *self, const struct tval *args, size_t args_count, \
-                      struct tval *out, struct err *err)
-#define UNUSED_ARGS (void)c, (void)args, (void)args_count, (void)err
+    static bool name_(MAY_IGNORE struct tval_call *c, const struct tval *self, MAY_IGNORE const struct tval *args, \
+                      MAY_IGNORE size_t args_count, struct tval *out, MAY_IGNORE struct err *err)
 
 METHOD(time_format)
 {
     struct buf b;
     struct go_time t;
-    (void)args_count;
     call_buf(c, &b);
     tval_to_go_time(self, &t);
     go_time_format(&b, args[0].v.s, &t);
@@ -92,7 +92,6 @@ METHOD(time_format)
 METHOD(time_text)
 {
     struct buf b;
-    (void)args, (void)args_count;
     call_buf(c, &b);
     self->class->string(self, &b);
     return call_result(c, &b, out, err);
@@ -101,8 +100,7 @@ METHOD(time_text)
 void tval_time_go_syntax(const struct tval *v, struct buf *out)
 {
     const struct tval_time *t = &v->v.time;
-    struct civil d;
-    civil_of(v, &d);
+    struct civil d = civil_of(v);
     buf_printf(out, "time.Date(%lld, time.%.*s, %d, %d, %d, %d, %d, ", (long long)d.year,
                STR_ARG(go_month_name(d.month)), d.day, d.hour, d.minute, d.second, d.ns);
     bool utc = t->place == TVAL_PLACE_ZONE ? !t->in : t->place == TVAL_PLACE_OFFSET && t->offset_s == 0;
@@ -123,7 +121,6 @@ void tval_time_go_syntax(const struct tval *v, struct buf *out)
 METHOD(time_go_string)
 {
     struct buf b;
-    (void)args, (void)args_count;
     call_buf(c, &b);
     tval_time_go_syntax(self, &b);
     return call_result(c, &b, out, err);
@@ -131,7 +128,6 @@ METHOD(time_go_string)
 
 METHOD(time_unix)
 {
-    UNUSED_ARGS;
     *out = tval_int64(self->v.time.t.s);
     return true;
 }
@@ -144,48 +140,39 @@ static int64_t scaled(const struct tval *v, uint64_t per_s, int64_t ns_each)
 
 METHOD(time_unix_milli)
 {
-    UNUSED_ARGS;
     *out = tval_int64(scaled(self, 1000, 1000000));
     return true;
 }
 
 METHOD(time_unix_micro)
 {
-    UNUSED_ARGS;
     *out = tval_int64(scaled(self, 1000000, 1000));
     return true;
 }
 
 METHOD(time_unix_nano)
 {
-    UNUSED_ARGS;
     *out = tval_int64(scaled(self, 1000000000, 1));
     return true;
 }
 
 METHOD(time_utc)
 {
-    UNUSED_ARGS;
     *out = tval_at_time(self->v.time.t, 0);
     return true;
 }
 
-static struct tval in_zone(const struct tval *self, const struct zone *z)
+struct tval tval_in_zone(struct wire_time t, const struct zone *z)
 {
-    struct tval v = tval_at_time(self->v.time.t, 0);
-    if (z) {
-        v.v.time.place = TVAL_PLACE_ZONE;
-        v.v.time.in = z;
-        v = moved(&v, v.v.time.t);
-    }
-    return v;
+    struct tval v = tval_at_time(t, 0);
+    v.v.time.place = z ? TVAL_PLACE_ZONE : TVAL_PLACE_OFFSET;
+    v.v.time.in = z;
+    return moved(&v, t);
 }
 
 METHOD(time_local)
 {
-    UNUSED_ARGS;
-    const struct template_hooks *h = call_hooks(c);
-    *out = in_zone(self, h->zone ? h->zone(h->arg, STR("Local")) : NULL);
+    *out = tval_in_zone(self->v.time.t, call_zone(c, STR("Local")));
     return true;
 }
 
@@ -197,10 +184,9 @@ static const struct tval_time *fixed_place(const struct tval *zone)
 
 METHOD(time_in)
 {
-    UNUSED_ARGS;
     const struct tval_time *fixed = fixed_place(&args[0]);
     if (!fixed) {
-        *out = in_zone(self, args[0].v.ref.p);
+        *out = tval_in_zone(self->v.time.t, args[0].v.ref.p);
         return true;
     }
     *out = tval_at_time(self->v.time.t, fixed->offset_s);
@@ -211,7 +197,6 @@ METHOD(time_in)
 
 METHOD(time_location)
 {
-    (void)args, (void)args_count, (void)err;
     const struct tval_time *t = &self->v.time;
     if (t->place == TVAL_PLACE_NAMED || (t->place == TVAL_PLACE_OFFSET && t->offset_s != 0)) {
         struct tval_time *fixed = ARENA_NEW(c->arena, struct tval_time);
@@ -225,93 +210,66 @@ METHOD(time_location)
 
 METHOD(time_year)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = tval_int(d.year);
+    *out = tval_int(civil_of(self).year);
     return true;
 }
 
 METHOD(time_month)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = (struct tval){ .kind = TVAL_INT, .class = &tval_month_class, .v.i = d.month };
+    *out = (struct tval){ .kind = TVAL_INT, .class = &tval_month_class, .v.i = civil_of(self).month };
     return true;
 }
 
 METHOD(time_weekday)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = (struct tval){ .kind = TVAL_INT, .class = &tval_weekday_class, .v.i = d.weekday };
+    *out = (struct tval){ .kind = TVAL_INT, .class = &tval_weekday_class, .v.i = civil_of(self).weekday };
     return true;
 }
 
 METHOD(time_day)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = tval_int(d.day);
+    *out = tval_int(civil_of(self).day);
     return true;
 }
 
 METHOD(time_yearday)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = tval_int(d.yearday);
+    *out = tval_int(civil_of(self).yearday);
     return true;
 }
 
 METHOD(time_hour)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = tval_int(d.hour);
+    *out = tval_int(civil_of(self).hour);
     return true;
 }
 
 METHOD(time_minute)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = tval_int(d.minute);
+    *out = tval_int(civil_of(self).minute);
     return true;
 }
 
 METHOD(time_second)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    *out = tval_int(d.second);
+    *out = tval_int(civil_of(self).second);
     return true;
 }
 
 METHOD(time_nanosecond)
 {
-    UNUSED_ARGS;
     *out = tval_int(self->v.time.t.ns);
     return true;
 }
 
 METHOD(time_is_zero)
 {
-    UNUSED_ARGS;
     *out = tval_bool(wire_time_is_zero(self->v.time.t));
     return true;
 }
 
 METHOD(time_is_dst)
 {
-    UNUSED_ARGS;
     struct go_time t;
     tval_to_go_time(self, &t);
     *out = tval_bool(go_time_offset(&t).dst);
@@ -320,42 +278,36 @@ METHOD(time_is_dst)
 
 METHOD(time_before)
 {
-    UNUSED_ARGS;
     *out = tval_bool(wire_time_cmp(self->v.time.t, args[0].v.time.t) < 0);
     return true;
 }
 
 METHOD(time_after)
 {
-    UNUSED_ARGS;
     *out = tval_bool(wire_time_cmp(self->v.time.t, args[0].v.time.t) > 0);
     return true;
 }
 
 METHOD(time_equal)
 {
-    UNUSED_ARGS;
     *out = tval_bool(wire_time_cmp(self->v.time.t, args[0].v.time.t) == 0);
     return true;
 }
 
 METHOD(time_compare)
 {
-    UNUSED_ARGS;
     *out = tval_int(wire_time_cmp(self->v.time.t, args[0].v.time.t));
     return true;
 }
 
 METHOD(time_sub)
 {
-    UNUSED_ARGS;
     *out = tval_duration(wire_time_sub_ns(self->v.time.t, args[0].v.time.t));
     return true;
 }
 
 METHOD(time_add)
 {
-    UNUSED_ARGS;
     *out = moved(self, wire_time_add_ns(self->v.time.t, args[0].v.i));
     return true;
 }
@@ -368,18 +320,9 @@ static int64_t clamp(int64_t v, int64_t bound)
 
 METHOD(time_add_date)
 {
-    UNUSED_ARGS;
-    struct civil d;
-    civil_of(self, &d);
-    int64_t months = d.month - 1 + clamp(args[1].v.i, 1000000000) ;
-    int64_t years = months / 12;
-    months %= 12;
-    if (months < 0) {
-        months += 12;
-        years--;
-    }
-    d.year += years + clamp(args[0].v.i, 1000000000);
-    d.month = (int)months + 1;
+    struct civil d = civil_of(self);
+    d.year += clamp(args[0].v.i, 1000000000);
+    d.month += (int)clamp(args[1].v.i, 1000000000);
     d.day += (int)clamp(args[2].v.i, 1000000000);
     struct wire_time t = { civil_to_unix(&d), d.ns };
     if (self->v.time.place == TVAL_PLACE_ZONE)
@@ -399,7 +342,6 @@ static uint64_t remainder_since_zero(struct wire_time t, uint64_t d)
 
 METHOD(time_truncate)
 {
-    UNUSED_ARGS;
     int64_t d = args[0].v.i;
     *out = *self;
     if (d > 0)
@@ -409,7 +351,6 @@ METHOD(time_truncate)
 
 METHOD(time_round)
 {
-    UNUSED_ARGS;
     int64_t d = args[0].v.i;
     *out = *self;
     if (d > 0) {
@@ -474,49 +415,42 @@ static double in_units(int64_t ns, int64_t unit)
 
 METHOD(duration_hours)
 {
-    UNUSED_ARGS;
     *out = tval_float(in_units(self->v.i, 3600 * NS_PER_S));
     return true;
 }
 
 METHOD(duration_minutes)
 {
-    UNUSED_ARGS;
     *out = tval_float(in_units(self->v.i, 60 * NS_PER_S));
     return true;
 }
 
 METHOD(duration_seconds)
 {
-    UNUSED_ARGS;
     *out = tval_float(in_units(self->v.i, NS_PER_S));
     return true;
 }
 
 METHOD(duration_milliseconds)
 {
-    UNUSED_ARGS;
     *out = tval_int64(self->v.i / 1000000);
     return true;
 }
 
 METHOD(duration_microseconds)
 {
-    UNUSED_ARGS;
     *out = tval_int64(self->v.i / 1000);
     return true;
 }
 
 METHOD(duration_nanoseconds)
 {
-    UNUSED_ARGS;
     *out = tval_int64(self->v.i);
     return true;
 }
 
 METHOD(duration_abs)
 {
-    UNUSED_ARGS;
     int64_t d = self->v.i;
     *out = tval_duration(d >= 0 ? d : d == INT64_MIN ? INT64_MAX : -d);
     return true;
@@ -524,7 +458,6 @@ METHOD(duration_abs)
 
 METHOD(duration_truncate)
 {
-    UNUSED_ARGS;
     int64_t m = args[0].v.i;
     *out = tval_duration(m <= 0 ? self->v.i : self->v.i - self->v.i % m);
     return true;
@@ -532,7 +465,6 @@ METHOD(duration_truncate)
 
 METHOD(duration_round)
 {
-    UNUSED_ARGS;
     int64_t d = self->v.i, m = args[0].v.i;
     *out = *self;
     if (m <= 0)
@@ -571,24 +503,20 @@ const struct tval_class tval_duration_class = { .name = STR_INIT("time.Duration"
 
 /* ---- months, weekdays, zones ---- */
 
-static void named(struct buf *out, struct str name, const char *type, int64_t i)
-{
-    if (name.n > 0)
-        buf_str(out, name);
-    else
-        buf_printf(out, "%%!%s(%lld)", type, (long long)i);
-}
-
 static void month_string(const struct tval *self, struct buf *out)
 {
-    int64_t i = self->v.i;
-    named(out, i >= 1 && i <= 12 ? go_month_name((int)i) : STR_EMPTY, "Month", i);
+    if (self->v.i >= 1 && self->v.i <= 12)
+        buf_str(out, go_month_name((int)self->v.i));
+    else
+        buf_printf(out, "%%!Month(%lld)", (long long)self->v.i);
 }
 
 static void weekday_string(const struct tval *self, struct buf *out)
 {
-    int64_t i = self->v.i;
-    named(out, i >= 0 && i <= 6 ? go_weekday_name((int)i) : STR_EMPTY, "Weekday", i);
+    if (self->v.i >= 0 && self->v.i <= 6)
+        buf_str(out, go_weekday_name((int)self->v.i));
+    else
+        buf_printf(out, "%%!Weekday(%lld)", (long long)self->v.i);
 }
 
 /* An offset without a name has an empty one. */

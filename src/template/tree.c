@@ -13,46 +13,26 @@ struct node *node_new(struct arena *a, enum node_kind kind, const struct tree *t
     return n;
 }
 
-/* Arrays grow by doubling inside the arena; what they leave behind goes with it. */
-static void array_add(struct arena *a, struct node ***v, uint32_t *n, uint32_t *capacity, struct node *item)
-{
-    if (*n == *capacity) {
-        uint32_t grown = *capacity ? *capacity * 2 : 4;
-        struct node **next = arena_alloc_array(a, grown, sizeof(struct node *));
-        if (*n)
-            memcpy(next, *v, *n * sizeof(struct node *));
-        *v = next;
-        *capacity = grown;
-    }
-    (*v)[(*n)++] = item;
-}
-
 void node_append(struct arena *a, struct node *list, struct node *n)
 {
     ASSERT(list->kind == NODE_LIST || list->kind == NODE_COMMAND);
-    array_add(a, &list->u.list.v, &list->u.list.n, &list->u.list.capacity, n);
+    ARENA_RESERVE(a, list->u.list.v, list->u.list.capacity, list->u.list.n + 1);
+    list->u.list.v[list->u.list.n++] = n;
 }
 
 void pipe_append(struct arena *a, struct node *pipe, struct node *cmd)
 {
     ASSERT(pipe->kind == NODE_PIPE);
-    array_add(a, &pipe->u.pipe.cmds, &pipe->u.pipe.cmds_count, &pipe->u.pipe.cmds_capacity, cmd);
+    ARENA_RESERVE(a, pipe->u.pipe.cmds, pipe->u.pipe.cmds_capacity, pipe->u.pipe.cmds_count + 1);
+    pipe->u.pipe.cmds[pipe->u.pipe.cmds_count++] = cmd;
 }
 
 bool tree_is_empty(const struct node *n)
 {
     if (!n)
         return true;
-    if (n->kind == NODE_TEXT) {
-        struct str s = n->u.text;
-        while (s.n > 0) {
-            size_t size;
-            if (!rune_is_white_space(utf8_decode(s, &size)))
-                return false;
-            s = str_from(s, size);
-        }
-        return true;
-    }
+    if (n->kind == NODE_TEXT)
+        return utf8_trim(n->u.text).n == 0;
     if (n->kind != NODE_LIST)
         return false;
     for (uint32_t i = 0; i < n->u.list.n; i++)
@@ -145,9 +125,14 @@ static void write_operand(const struct node *n, struct buf *out)
         buf_byte(out, ')');
 }
 
-static void write_control(const struct node *n, const char *name, struct buf *out)
+const char *node_control_name(enum node_kind kind)
 {
-    buf_printf(out, "{{%s ", name);
+    return kind == NODE_IF ? "if" : kind == NODE_RANGE ? "range" : "with";
+}
+
+static void write_control(const struct node *n, struct buf *out)
+{
+    buf_printf(out, "{{%s ", node_control_name(n->kind));
     node_write(n->u.control.pipe, out);
     buf_c(out, "}}");
     node_write(n->u.control.list, out);
@@ -189,13 +174,9 @@ void node_write(const struct node *n, struct buf *out)
         buf_c(out, "}}");
         break;
     case NODE_IF:
-        write_control(n, "if", out);
-        break;
     case NODE_RANGE:
-        write_control(n, "range", out);
-        break;
     case NODE_WITH:
-        write_control(n, "with", out);
+        write_control(n, out);
         break;
     case NODE_TEMPLATE:
         write_template(n, out);
@@ -258,6 +239,13 @@ void node_write(const struct node *n, struct buf *out)
     }
 }
 
+const char *node_text(struct arena *a, const struct node *n)
+{
+    struct buf b = { .limit_bytes = 512 };
+    node_write(n, &b);
+    return arena_str_take(a, &b).p;
+}
+
 void node_place(const struct node *n, struct buf *out)
 {
     struct str before = str_sub(n->tree->text, 0, n->pos);
@@ -270,4 +258,12 @@ void node_place(const struct node *n, struct buf *out)
         }
     buf_str(out, n->tree->parse_name);
     buf_printf(out, ":%u:%zu", line, before.n - line_start);
+}
+
+size_t text_find_any(struct str s, const char *set)
+{
+    for (size_t i = 0; i < s.n; i++)
+        if (s.p[i] && strchr(set, s.p[i]))
+            return i;
+    return STR_NPOS;
 }

@@ -42,9 +42,8 @@ enum node_kind {
 };
 
 struct node_number {
-    bool is_int, is_uint, is_float, is_complex;
+    bool is_int, is_float, is_complex;
     int64_t i;
-    uint64_t u;
     double f; /* of a complex: the imaginary part, the real one is always 0 unless re is set */
     double re;
 };
@@ -67,14 +66,16 @@ struct node {
         } tmpl;
         struct {
             struct node **v; /* LIST: contents; COMMAND: function or operand, then its arguments */
-            uint32_t n, capacity;
+            uint32_t n;
+            size_t capacity;
         } list;
         struct {
             struct node *decl[2];
             uint32_t decl_count;
             bool assign;
             struct node **cmds;
-            uint32_t cmds_count, cmds_capacity;
+            uint32_t cmds_count;
+            size_t cmds_capacity;
         } pipe;
         struct {
             struct str *idents;
@@ -120,9 +121,11 @@ void node_append(struct arena *a, struct node *list, struct node *n); /* LIST, C
 void pipe_append(struct arena *a, struct node *pipe, struct node *cmd);
 struct node *node_copy(struct arena *a, const struct node *n);
 void node_write(const struct node *n, struct buf *out); /* as Go prints the node */
+const char *node_text(struct arena *a, const struct node *n); /* the same for an error, cut */
+const char *node_control_name(enum node_kind kind);           /* "if", "range", "with" */
 /* "name:line:column" of a node. */
 void node_place(const struct node *n, struct buf *out);
 
-
+size_t text_find_any(struct str s, const char *set); /* the first of these bytes; STR_NPOS if none */
 
 #endif

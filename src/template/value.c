@@ -7,7 +7,6 @@
 #include "json/writer.h"
 #include "template/func_int.h"
 
-
 #define JSON_NEST_MAX 64
 
 /* ---- lists and maps ---- */
@@ -134,33 +133,15 @@ bool tval_truth(const struct tval *v)
 
 struct str tval_type_name(const struct tval *v)
 {
+    static const char *const names[] = {
+        [TVAL_NONE] = "<nil>",    [TVAL_NIL] = "interface {}",   [TVAL_BOOL] = "bool",  [TVAL_INT] = "int",
+        [TVAL_FLOAT] = "float64", [TVAL_COMPLEX] = "complex128", [TVAL_STR] = "string",
+        [TVAL_UINT] = "uint8", /* the only one there is: an element of a string */
+    };
     if (v->class)
         return v->class->name;
-    switch (v->kind) {
-    case TVAL_BOOL:
-        return STR("bool");
-    case TVAL_INT:
-        return STR("int");
-    case TVAL_UINT:
-        return STR("uint8"); /* the only one there is: an element of a string */
-    case TVAL_FLOAT:
-        return STR("float64");
-    case TVAL_COMPLEX:
-        return STR("complex128");
-    case TVAL_STR:
-        return STR("string");
-    case TVAL_NONE:
-        return STR("<nil>");
-    case TVAL_NIL:
-        return STR("interface {}");
-    case TVAL_LIST:
-    case TVAL_MAP:
-    case TVAL_STRUCT:
-    case TVAL_TIME:
-        break;
-    }
-    ASSERT(!"a composite value has a class");
-    return STR_EMPTY;
+    ASSERT(v->kind <= TVAL_STR); /* a composite value has a class */
+    return str_c(names[v->kind]);
 }
 
 /* ---- JSON ---- */
@@ -191,10 +172,7 @@ static bool json_elements(struct json_writer *w, const struct tval *v, int depth
         jw_null(w);
         return true;
     }
-    if (map)
-        jw_object(w);
-    else
-        jw_array(w);
+    (map ? jw_object : jw_array)(w);
     for (size_t i = 0; i < v->v.ref.n; i++) {
         struct str key = STR_EMPTY;
         struct tval item = { 0 };
@@ -204,10 +182,7 @@ static bool json_elements(struct json_writer *w, const struct tval *v, int depth
         if (w->out->overflow || !write_json(w, &item, depth + 1, err))
             return w->out->overflow;
     }
-    if (map)
-        jw_object_end(w);
-    else
-        jw_array_end(w);
+    (map ? jw_object_end : jw_array_end)(w);
     return true;
 }
 
