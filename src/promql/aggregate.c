@@ -69,16 +69,8 @@ static struct group *group_make(struct folding *z, const struct column *c, struc
     }
     if (two && (!(g->b = eval_alloc(ev, n, sizeof *g->b)) || !(g->n = eval_alloc(ev, n, sizeof *g->n))))
         return NULL;
-    if (z->n == z->capacity) {
-        size_t capacity = z->capacity ? z->capacity * 2 : 16;
-        struct group **v = eval_alloc(ev, capacity, sizeof(struct group *));
-        if (!v)
-            return NULL;
-        if (z->n)
-            memcpy(v, z->groups, z->n * sizeof(struct group *));
-        z->groups = v;
-        z->capacity = capacity;
-    }
+    if (!(z->groups = eval_grow(ev, z->groups, z->n, &z->capacity, sizeof(struct group *))))
+        return NULL;
     z->groups[z->n++] = g;
     map_put(&z->by_labels, arena_str(ev->a, buf_view(&z->key)), g);
     return g;
@@ -161,27 +153,17 @@ static struct group *group_of(struct folding *z, const struct column *c)
 static bool fold_histogram(struct folding *z, struct group *g, size_t i, const struct float_histogram *h)
 {
     struct eval *ev = z->ev;
-    switch (z->op) {
-    case AGG_COUNT: g->a[i]++; break;
-    case AGG_GROUP: g->a[i] = 1; break;
-    case AGG_SUM:
-    case AGG_AVG:
+    if (z->op == AGG_COUNT || z->op == AGG_GROUP) {
+        g->a[i] = z->op == AGG_COUNT ? g->a[i] + 1 : 1;
+    } else if (z->op == AGG_SUM || z->op == AGG_AVG) {
         if (!g->totals && !(g->totals = eval_alloc(ev, z->f->n, sizeof(struct histogram_total *))))
             return false;
         if (!g->totals[i])
             g->totals[i] = ARENA_NEW(ev->a, struct histogram_total);
         histogram_total_add(ev, g->totals[i], h, z->op == AGG_AVG);
-        break;
-    case AGG_MIN:
-    case AGG_MAX:
-    case AGG_STDDEV:
-    case AGG_STDVAR:
-    case AGG_QUANTILE: z->histograms_ignored = true; return true;
-    case AGG_TOPK:
-    case AGG_BOTTOMK:
-    case AGG_COUNT_VALUES:
-    case AGG_LIMITK:
-    case AGG_LIMIT_RATIO: ASSERT(false); break;
+    } else {
+        z->histograms_ignored = true;
+        return true;
     }
     g->kind[i] |= 2;
     return true;
@@ -309,23 +291,16 @@ static bool fold_one(void *arg, struct column *c)
     for (size_t i = 0; c->h && i < n; i++)
         if (c->kind[i] == CELL_HISTOGRAM && !fold_histogram(z, g, i, c->h[i]))
             return false;
-    switch (z->op) {
-    case AGG_SUM: fold_sum(g, c, n); return true;
-    case AGG_MIN:
-    case AGG_MAX: fold_extreme(g, c, n, z->op == AGG_MAX); return true;
-    case AGG_STDDEV:
-    case AGG_STDVAR: fold_spread(g, c, n); return true;
-    case AGG_QUANTILE: return fold_quantile(z, g, c, n);
-    case AGG_AVG:
-    case AGG_COUNT:
-    case AGG_GROUP:
-    case AGG_TOPK:
-    case AGG_BOTTOMK:
-    case AGG_COUNT_VALUES:
-    case AGG_LIMITK:
-    case AGG_LIMIT_RATIO: break;
-    }
-    fold_others(z, g, c, n);
+    if (z->op == AGG_SUM)
+        fold_sum(g, c, n);
+    else if (z->op == AGG_MIN || z->op == AGG_MAX)
+        fold_extreme(g, c, n, z->op == AGG_MAX);
+    else if (z->op == AGG_STDDEV || z->op == AGG_STDVAR)
+        fold_spread(g, c, n);
+    else if (z->op == AGG_QUANTILE)
+        return fold_quantile(z, g, c, n);
+    else
+        fold_others(z, g, c, n);
     return true;
 }
 
@@ -370,7 +345,7 @@ static bool finish_histogram(struct folding *z, struct group *g, size_t i, struc
         return true;
     }
     if (t->failed) {
-        note_warning(ev, at, "vector contains a mix of histograms with exponential and custom buckets schemas");
+        note_mixed_schemas(ev, at, STR_EMPTY);
         return true;
     }
     if (t->seen_reset && t->seen_no_reset)
@@ -382,23 +357,13 @@ static bool finish_histogram(struct folding *z, struct group *g, size_t i, struc
 
 static double finish_float(struct folding *z, struct group *g, size_t i)
 {
-    switch (z->op) {
-    case AGG_SUM: return g->a[i] + g->b[i];
-    case AGG_AVG: return average_value(&g->avg[i]);
-    case AGG_STDVAR: return g->b[i] / g->n[i];
-    case AGG_STDDEV: return sqrt(g->b[i] / g->n[i]);
-    case AGG_QUANTILE:
-    case AGG_COUNT:
-    case AGG_MIN:
-    case AGG_MAX:
-    case AGG_GROUP:
-    case AGG_COUNT_VALUES:
-    case AGG_TOPK:
-    case AGG_BOTTOMK:
-    case AGG_LIMITK:
-    case AGG_LIMIT_RATIO: break;
-    }
-    return g->a[i];
+    if (z->op == AGG_SUM)
+        return g->a[i] + g->b[i];
+    if (z->op == AGG_AVG)
+        return average_value(&g->avg[i]);
+    if (z->op == AGG_STDVAR)
+        return g->b[i] / g->n[i];
+    return z->op == AGG_STDDEV ? sqrt(g->b[i] / g->n[i]) : g->a[i];
 }
 
 static bool finish_groups(struct folding *z, const double *q, column_emit *emit, void *arg)
@@ -442,14 +407,9 @@ static void warn_quantiles(struct eval *ev, const double *q, size_t n, uint32_t 
         lo = q[i] < lo ? q[i] : lo;
         hi = q[i] > hi ? q[i] : hi;
     }
-    const double bad[] = { F64_NAN, hi, lo };
-    const bool is[] = { nan, hi > 1, lo < 0 };
-    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        struct buf b = { 0 };
-        if (is[i])
-            note_warning(ev, at, "quantile value should be between 0 and 1, got %.*s", STR_ARG(note_number(&b, bad[i])));
-        buf_deinit(&b);
-    }
+    note_bad_quantile(ev, at, nan ? F64_NAN : 0);
+    note_bad_quantile(ev, at, hi);
+    note_bad_quantile(ev, at, lo);
 }
 
 bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
@@ -465,13 +425,8 @@ bool aggregate_eval(struct eval *ev, const struct frame *f, const struct promql_
     }
     if (z.op == AGG_COUNT_VALUES) {
         z.label = promql_unparen(param)->u.string.value;
-        if (!label_name_is_utf8(z.label)) {
-            struct buf b = { 0 };
-            go_quote(&b, z.label);
-            eval_fail(ev, "invalid label name %.*s", STR_ARG(buf_view(&b)));
-            buf_deinit(&b);
-            return false;
-        }
+        if (!label_name_is_utf8(z.label))
+            return eval_fail(ev, "invalid label name %s", note_quoted(ev, z.label));
     }
     column_emit *take = z.op == AGG_COUNT_VALUES ? count_values_one : fold_one;
     bool ok = (z.op == AGG_QUANTILE ? eval_vector : eval_passing)(ev, f, n->u.aggregate.expr, take, &z);

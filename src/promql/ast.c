@@ -43,6 +43,15 @@ struct str promql_aggregation_text(enum promql_aggregation a)
     return names[a];
 }
 
+void promql_position(struct str text, uint32_t at, uint32_t *line, uint32_t *column)
+{
+    *line = *column = 1;
+    for (uint32_t i = 0; i < at && i < text.n; i++) {
+        *line += text.p[i] == '\n';
+        *column = text.p[i] == '\n' ? 1 : *column + 1;
+    }
+}
+
 const struct promql_node *promql_unparen(const struct promql_node *n)
 {
     while (n->kind == NODE_PAREN)
@@ -50,32 +59,32 @@ const struct promql_node *promql_unparen(const struct promql_node *n)
     return n;
 }
 
-void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg)
+struct promql_node *promql_child(const struct promql_node *n, size_t i)
 {
-    if (!n || !visit(arg, n))
-        return;
     switch (n->kind) {
     case NODE_NUMBER:
     case NODE_STRING:
     case NODE_SELECTOR:
     case NODE_DURATION: break;
-    case NODE_MATRIX: promql_walk(n->u.matrix.selector, visit, arg); break;
-    case NODE_SUBQUERY: promql_walk(n->u.subquery.expr, visit, arg); break;
-    case NODE_PAREN: promql_walk(n->u.paren.expr, visit, arg); break;
-    case NODE_UNARY: promql_walk(n->u.unary.expr, visit, arg); break;
-    case NODE_BINARY:
-        promql_walk(n->u.binary.l, visit, arg);
-        promql_walk(n->u.binary.r, visit, arg);
-        break;
-    case NODE_CALL:
-        for (size_t i = 0; i < n->u.call.args_count; i++)
-            promql_walk(n->u.call.args[i], visit, arg);
-        break;
+    case NODE_MATRIX: return i ? NULL : n->u.matrix.selector;
+    case NODE_SUBQUERY: return i ? NULL : n->u.subquery.expr;
+    case NODE_PAREN: return i ? NULL : n->u.paren.expr;
+    case NODE_UNARY: return i ? NULL : n->u.unary.expr;
+    case NODE_BINARY: return i == 0 ? n->u.binary.l : i == 1 ? n->u.binary.r : NULL;
+    case NODE_CALL: return i < n->u.call.args_count ? n->u.call.args[i] : NULL;
     case NODE_AGGREGATE:
-        promql_walk(n->u.aggregate.param, visit, arg);
-        promql_walk(n->u.aggregate.expr, visit, arg);
-        break;
+        i += !n->u.aggregate.param;
+        return i == 0 ? n->u.aggregate.param : i == 1 ? n->u.aggregate.expr : NULL;
     }
+    return NULL;
+}
+
+void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg)
+{
+    if (!n || !visit(arg, n))
+        return;
+    for (size_t i = 0; promql_child(n, i); i++)
+        promql_walk(promql_child(n, i), visit, arg);
 }
 
 unsigned promql_feature(struct str name)

@@ -42,6 +42,11 @@ static inline bool promql_op_is_comparison(enum promql_op op)
 {
     return op >= OP_EQ && op <= OP_GE;
 }
+static inline bool promql_op_is_trim(enum promql_op op)
+{
+    return op == OP_TRIM_UPPER || op == OP_TRIM_LOWER;
+}
+
 static inline bool promql_op_is_set(enum promql_op op)
 {
     return op >= OP_AND;
@@ -52,6 +57,12 @@ enum promql_aggregation {
     AGG_TOPK, AGG_BOTTOMK, AGG_COUNT_VALUES, AGG_QUANTILE, AGG_LIMITK, AGG_LIMIT_RATIO,
 };
 struct str promql_aggregation_text(enum promql_aggregation a);
+
+/* Does it choose among its inputs, instead of folding them? */
+static inline bool promql_aggregation_selects(enum promql_aggregation a)
+{
+    return a == AGG_TOPK || a == AGG_BOTTOMK || a == AGG_LIMITK || a == AGG_LIMIT_RATIO;
+}
 
 struct promql_node;
 
@@ -155,8 +166,12 @@ struct promql_node {
     } u;
 };
 
+/* Line and column, from 1, of a byte offset into a query. */
+void promql_position(struct str text, uint32_t at, uint32_t *line, uint32_t *column);
 /* The inner expression without its parentheses. */
 const struct promql_node *promql_unparen(const struct promql_node *n);
+/* The i-th operand or argument in the order of the text; NULL behind the last. Durations are none. */
+struct promql_node *promql_child(const struct promql_node *n, size_t i);
 /* Calls visit for n and everything below in the order of the text; false from visit skips the children. */
 typedef bool promql_visit(void *arg, const struct promql_node *n);
 void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg);

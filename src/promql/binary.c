@@ -4,20 +4,14 @@
 
 #include <math.h>
 
-static bool is_trim(enum promql_op op)
-{
-    return op == OP_TRIM_UPPER || op == OP_TRIM_LOWER;
-}
-
-static bool incompatible(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r)
+static void incompatible(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r)
 {
     note_info(ev, n->start, "incompatible sample types encountered for binary operator \"%.*s\": %s %.*s %s",
               STR_ARG(promql_op_text(n->u.binary.op)), l->kind == CELL_HISTOGRAM ? "histogram" : "float",
               STR_ARG(promql_op_text(n->u.binary.op)), r->kind == CELL_HISTOGRAM ? "histogram" : "float");
-    return true;
 }
 
-static bool add_histograms(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r,
+static void add_histograms(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r,
                            struct point *out)
 {
     bool sub = n->u.binary.op == OP_SUB;
@@ -27,23 +21,23 @@ static bool add_histograms(struct eval *ev, const struct promql_node *n, const s
     if (!ok) {
         note_warning(ev, n->start, "incompatible bucket layout encountered for binary operator %.*s",
                      STR_ARG(promql_op_text(n->u.binary.op)));
-        return true;
+        return;
     }
+
     const char *what = sub ? "subtraction" : "addition";
     if (notes.bounds_reconciled)
         note_info(ev, n->start, "mismatched custom buckets were reconciled during %s", what);
     if (notes.reset_collision) {
         note_warning(ev, n->start, "conflicting counter resets during histogram %s", what);
-        return true;
+        return;
     }
     if (sub)
         h->hint = RESET_GAUGE;
     float_histogram_compact(ev->a, h);
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
-    return true;
 }
 
-static bool scale(struct eval *ev, const struct float_histogram *h, double by, bool divide, struct point *out)
+static void scale(struct eval *ev, const struct float_histogram *h, double by, bool divide, struct point *out)
 {
     struct float_histogram *copy = histogram_clone(ev, h);
     if (divide)
@@ -52,50 +46,36 @@ static bool scale(struct eval *ev, const struct float_histogram *h, double by, b
         float_histogram_mul(copy, by);
     float_histogram_compact(ev->a, copy);
     *out = (struct point){ CELL_HISTOGRAM, 0, copy };
-    return true;
 }
 
-bool binary_points(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r,
-                   struct point *out, bool *keep, bool *bad)
+void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r, struct point *out,
+                   bool *keep)
 {
     enum promql_op op = n->u.binary.op;
     bool lh = l->kind == CELL_HISTOGRAM, rh = r->kind == CELL_HISTOGRAM;
     out->kind = CELL_NONE;
     *keep = true;
-    *bad = false;
-    if (!lh && !rh) {
-        if (is_trim(op)) {
-            *bad = true;
-            return incompatible(ev, n, l, r);
-        }
+    if (!lh && !rh && !promql_op_is_trim(op)) {
         double v = math_op(op, l->v, r->v);
         if (promql_op_is_comparison(op)) {
             *keep = v != 0;
             v = l->v;
         }
         *out = (struct point){ CELL_FLOAT, v, NULL };
-        return true;
-    }
-    if (lh && rh && (op == OP_EQ || op == OP_NE)) {
-        *keep = histogram_equals(l->h, r->h) == (op == OP_EQ);
+    } else if (lh && rh && (op == OP_EQ || op == OP_NE)) {
+        *keep = float_histogram_eq(l->h, r->h) == (op == OP_EQ);
         *out = *l;
-        return true;
-    }
-    if (lh && rh && (op == OP_ADD || op == OP_SUB)) {
-        bool ok = add_histograms(ev, n, l, r, out);
-        *bad = out->kind == CELL_NONE;
-        return ok;
-    }
-    if (lh && !rh && (op == OP_MUL || op == OP_DIV))
-        return scale(ev, l->h, r->v, op == OP_DIV, out);
-    if (!lh && rh && op == OP_MUL)
-        return scale(ev, r->h, l->v, false, out);
-    if (lh && !rh && is_trim(op)) {
+    } else if (lh && rh && (op == OP_ADD || op == OP_SUB)) {
+        add_histograms(ev, n, l, r, out);
+    } else if (lh && !rh && (op == OP_MUL || op == OP_DIV)) {
+        scale(ev, l->h, r->v, op == OP_DIV, out);
+    } else if (!lh && rh && op == OP_MUL) {
+        scale(ev, r->h, l->v, false, out);
+    } else if (lh && !rh && promql_op_is_trim(op)) {
         *out = (struct point){ CELL_HISTOGRAM, 0, histogram_trim(ev, l->h, r->v, op == OP_TRIM_UPPER) };
-        return true;
+    } else {
+        incompatible(ev, n, l, r);
     }
-    *bad = true;
-    return incompatible(ev, n, l, r);
 }
 
 /* ---- vector with scalar ---- */
@@ -111,8 +91,10 @@ struct by_scalar {
     void *arg;
 };
 
-static bool scalar_cells(struct by_scalar *b, struct column *c, size_t *cells)
+/* Gives the number of cells that are left. */
+static size_t scalar_cells(struct by_scalar *b, struct column *c)
 {
+    size_t cells = 0;
     const struct promql_node *n = b->node;
     enum promql_op op = n->u.binary.op;
     bool compare = promql_op_is_comparison(op);
@@ -121,9 +103,8 @@ static bool scalar_cells(struct by_scalar *b, struct column *c, size_t *cells)
             continue;
         struct point own = { c->kind[i], c->v[i], c->kind[i] == CELL_HISTOGRAM ? c->h[i] : NULL };
         struct point other = { CELL_FLOAT, b->scalar[i], NULL }, out;
-        bool keep, bad;
-        if (!binary_points(b->ev, n, b->scalar_left ? &other : &own, b->scalar_left ? &own : &other, &out, &keep, &bad))
-            return false;
+        bool keep;
+        binary_points(b->ev, n, b->scalar_left ? &other : &own, b->scalar_left ? &own : &other, &out, &keep);
         if (compare && out.kind != CELL_NONE) {
             if (n->u.binary.return_bool)
                 out = (struct point){ CELL_FLOAT, keep, NULL };
@@ -135,16 +116,16 @@ static bool scalar_cells(struct by_scalar *b, struct column *c, size_t *cells)
             memcpy(&c->v[i], &out.v, sizeof out.v);
         else if (out.kind == CELL_HISTOGRAM)
             c->h[i] = out.h;
-        *cells += out.kind != CELL_NONE;
+        cells += out.kind != CELL_NONE;
     }
-    return true;
+    return cells;
 }
 
 /* Floats and arithmetic: the loop most queries are in. */
 static bool plain_cells(const struct by_scalar *b, struct column *c)
 {
     enum promql_op op = b->node->u.binary.op;
-    if (c->h || promql_op_is_comparison(op) || is_trim(op))
+    if (c->h || promql_op_is_comparison(op) || promql_op_is_trim(op))
         return false;
     for (size_t i = 0; i < b->f->n; i++)
         c->v[i] = b->scalar_left ? math_op(op, b->scalar[i], c->v[i]) : math_op(op, c->v[i], b->scalar[i]);
@@ -154,12 +135,7 @@ static bool plain_cells(const struct by_scalar *b, struct column *c)
 static bool scalar_one(void *arg, struct column *c)
 {
     struct by_scalar *b = arg;
-    size_t cells = 0;
-    if (plain_cells(b, c))
-        cells = 1;
-    else if (!scalar_cells(b, c, &cells))
-        return false;
-    if (cells == 0)
+    if (!plain_cells(b, c) && scalar_cells(b, c) == 0)
         return true;
     if (b->drops)
         column_drop_name(b->ev, c);
@@ -173,7 +149,7 @@ bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_nod
         return promql_op_is_set(n->u.binary.op) ? sets_eval(ev, f, n, emit, arg) : matching_eval(ev, f, n, emit, arg);
     enum promql_op op = n->u.binary.op;
     struct by_scalar b = { .ev = ev, .f = f, .node = n, .scalar_left = l->type == PROMQL_SCALAR, .emit = emit, .arg = arg };
-    b.drops = n->u.binary.return_bool || !(promql_op_is_comparison(op) || is_trim(op));
+    b.drops = n->u.binary.return_bool || !(promql_op_is_comparison(op) || promql_op_is_trim(op));
     b.unique.armed = b.drops && !ev->delayed && names_may_differ(b.scalar_left ? r : l);
     b.scalar = eval_scalar_new(ev, f, b.scalar_left ? l : r);
     bool ok = b.scalar && eval_vector(ev, f, b.scalar_left ? r : l, scalar_one, &b);

@@ -71,19 +71,17 @@ struct column *column_keep(struct eval *ev, const struct column *c, size_t n)
 
 bool vector_add(struct eval *ev, struct vector *vec, struct column *c)
 {
-    if (!c)
+    if (!c || !(vec->v = eval_grow(ev, vec->v, vec->n, &vec->capacity, sizeof(struct column *))))
         return false;
-    if (vec->n == vec->capacity) {
-        size_t capacity = vec->capacity ? vec->capacity * 2 : 16;
-        struct column **v = eval_alloc(ev, capacity, sizeof(struct column *));
-        if (!v)
-            return false;
-        if (vec->n)
-            memcpy(v, vec->v, vec->n * sizeof(struct column *));
-        vec->v = v;
-        vec->capacity = capacity;
-    }
     vec->v[vec->n++] = c;
+    return true;
+}
+
+bool vector_count(struct eval *ev, size_t n, const struct vector *vec)
+{
+    for (size_t k = 0; k < vec->n; k++)
+        if (!eval_count(ev, column_cost(vec->v[k], n)))
+            return false;
     return true;
 }
 
@@ -217,7 +215,7 @@ void column_drop_name(struct eval *ev, struct column *c)
 
 /* ---- equal labels ---- */
 
-static bool collide(struct eval *ev)
+bool eval_collision(struct eval *ev)
 {
     return eval_fail(ev, "vector cannot contain metrics with the same labelset");
 }
@@ -242,7 +240,7 @@ bool vector_merge(struct eval *ev, size_t n, struct vector *vec)
             if (c->kind[i] == CELL_NONE)
                 continue;
             if (first->kind[i] != CELL_NONE)
-                ok = collide(ev);
+                ok = eval_collision(ev);
             else if (c->kind[i] == CELL_HISTOGRAM)
                 ok = column_set_histogram(ev, first, n, i, c->h[i]);
             else
@@ -272,7 +270,7 @@ bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column
         if (c->kind[i] == CELL_NONE)
             continue;
         if (cells[i] != CELL_NONE)
-            return collide(ev);
+            return eval_collision(ev);
         cells[i] = c->kind[i];
     }
     return true;

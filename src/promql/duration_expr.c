@@ -3,22 +3,7 @@
  * planner evaluates once. */
 #include "promql/parse_int.h"
 
-#include "model/duration.h"
-
 #include <math.h>
-
-bool parse_duration_text(struct str text, int64_t *ms, struct err *err)
-{
-    return duration_parse(text, ms, err);
-}
-
-bool duration_from_seconds(double s, int64_t *ms)
-{
-    if (!(fabs(s) < 9223372036.854775))
-        return false;
-    *ms = (int64_t)(round(s * 1e9) / 1e6);
-    return true;
-}
 
 static struct promql_node *parse_dur(struct parser *p, int min_level);
 
@@ -27,11 +12,6 @@ static struct promql_node *dur_node(struct parser *p, enum promql_duration_op wh
     struct promql_node *n = parse_node(p, NODE_DURATION, PROMQL_SCALAR, start);
     if (n)
         n->u.duration.what = what;
-    return n;
-}
-static struct promql_node *dur_close(struct parser *p, struct promql_node *n)
-{
-    n->end = p->tokens.v[p->at - 1].end;
     return n;
 }
 
@@ -44,24 +24,12 @@ static struct promql_node *dur_call(struct parser *p)
                                      : t->kind == T_MIN_OF ? DUR_MIN : DUR_MAX, t->start);
     if (!n)
         return NULL;
-    bool ok = parse_peek(p)->kind == T_LPAREN;
-    if (ok)
-        parse_next(p);
-    if (ok && two) {
-        n->u.duration.l = parse_dur(p, 0);
-        ok = n->u.duration.l && parse_peek(p)->kind == T_COMMA;
-        if (ok) {
-            parse_next(p);
-            n->u.duration.r = parse_dur(p, 0);
-            ok = n->u.duration.r != NULL;
-        }
-    }
-    if (!ok || parse_peek(p)->kind != T_RPAREN) {
-        parse_unexpected(p, "duration expression", NULL);
-        return NULL;
-    }
-    parse_next(p);
-    return dur_close(p, n);
+    bool ok = parse_take(p, T_LPAREN);
+    if (ok && two)
+        ok = (n->u.duration.l = parse_dur(p, 0)) && parse_take(p, T_COMMA) && (n->u.duration.r = parse_dur(p, 0));
+    if (!ok || !parse_take(p, T_RPAREN))
+        return parse_unexpected(p, "duration expression", NULL);
+    return parse_close(p, n, NULL);
 }
 
 static bool starts_call(enum token_kind k)
@@ -75,12 +43,9 @@ static struct promql_node *dur_paren(struct parser *p)
     struct promql_node *n = dur_node(p, DUR_PAREN, t->start);
     if (!n || !(n->u.duration.l = parse_dur(p, 0)))
         return NULL;
-    if (parse_peek(p)->kind != T_RPAREN) {
-        parse_unexpected(p, "duration expression", "\")\"");
-        return NULL;
-    }
-    parse_next(p);
-    return dur_close(p, n);
+    if (!parse_take(p, T_RPAREN))
+        return parse_unexpected(p, "duration expression", "\")\"");
+    return parse_close(p, n, NULL);
 }
 
 static struct promql_node *dur_signed(struct parser *p, const struct token *sign, struct promql_node *inner)
@@ -97,16 +62,14 @@ static struct promql_node *dur_signed(struct parser *p, const struct token *sign
     if (!n)
         return NULL;
     n->u.duration.l = inner;
-    return dur_close(p, n);
+    return parse_close(p, n, NULL);
 }
 
 static struct promql_node *dur_primary(struct parser *p)
 {
     const struct token *t = parse_peek(p);
-    if (++p->depth > PROMQL_DEPTH_MAX) {
-        parse_fail(p, t->start, "expression is nested too deeply, more than %d levels", PROMQL_DEPTH_MAX);
-        return NULL;
-    }
+    if (++p->depth > PROMQL_DEPTH_MAX)
+        return parse_too_deep(p, t->start);
     struct promql_node *n = NULL;
     if (t->kind == T_ADD || t->kind == T_SUB) {
         parse_next(p);
@@ -124,48 +87,24 @@ static struct promql_node *dur_primary(struct parser *p)
     return n;
 }
 
-static int dur_level(enum token_kind k, enum promql_op *op)
-{
-    static const struct {
-        enum token_kind token;
-        enum promql_op op;
-        int level;
-    } rows[] = { { T_ADD, OP_ADD, 4 }, { T_SUB, OP_SUB, 4 }, { T_MUL, OP_MUL, 5 },
-                 { T_DIV, OP_DIV, 5 }, { T_MOD, OP_MOD, 5 }, { T_POW, OP_POW, 6 } };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        if (rows[i].token == k) {
-            *op = rows[i].op;
-            return rows[i].level;
-        }
-    }
-    return -1;
-}
-
 static struct promql_node *dur_operations(struct parser *p, struct promql_node *n, int min_level)
 {
     while (n) {
-        enum promql_op op = OP_ADD;
-        int level = dur_level(parse_peek(p)->kind, &op);
-        if (level < 0 || level < min_level)
+        const struct binary_row *row = parse_binary_row(parse_peek(p)->kind);
+        if (!row || row->op > OP_POW || row->level < min_level) /* arithmetic only, and no atan2 */
             break;
+        enum promql_op op = row->op;
         parse_next(p);
-        struct promql_node *r = parse_dur(p, op == OP_POW ? level : level + 1);
+        struct promql_node *r = parse_dur(p, row->right ? row->level : row->level + 1);
         struct promql_node *out = r ? dur_node(p, DUR_OP, n->start) : NULL;
         if (!out)
             return NULL;
-        if (r->kind == NODE_NUMBER && r->u.number.value == 0 && (op == OP_DIV || op == OP_MOD)) {
-            parse_fail(p, r->start, op == OP_DIV ? "division by zero" : "modulo by zero");
-            return NULL;
-        }
+        if (r->kind == NODE_NUMBER && r->u.number.value == 0 && (op == OP_DIV || op == OP_MOD))
+            return parse_fail(p, r->start, op == OP_DIV ? "division by zero" : "modulo by zero");
         out->u.duration.op = op;
         out->u.duration.l = n;
         out->u.duration.r = r;
-        out->depth = (n->depth > r->depth ? n->depth : r->depth) + 1;
-        if (out->depth > PROMQL_DEPTH_MAX) {
-            parse_fail(p, out->start, "expression is nested too deeply, more than %d levels", PROMQL_DEPTH_MAX);
-            return NULL;
-        }
-        n = dur_close(p, out);
+        n = parse_close(p, out, n->depth > r->depth ? n : r);
     }
     return n;
 }
@@ -208,5 +147,8 @@ bool parse_duration(struct parser *p, bool offset, struct promql_duration *out)
         out->expr = n;
         return true;
     }
-    return duration_from_seconds(n->u.number.value, &out->ms) || parse_fail(p, n->start, "duration out of range");
+    if (!(fabs(n->u.number.value) < 9223372036.854775))
+        return parse_fail(p, n->start, "duration out of range");
+    out->ms = (int64_t)(round(n->u.number.value * 1e9) / 1e6); /* as upstream converts literals */
+    return true;
 }

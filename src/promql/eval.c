@@ -11,7 +11,6 @@
 #include "base/mem.h"
 #include "base/stopwatch.h"
 
-
 /* ---- failing and limits ---- */
 
 bool eval_fail(struct eval *ev, const char *fmt, ...)
@@ -87,6 +86,15 @@ void *eval_alloc(struct eval *ev, size_t count, size_t size)
     return book(ev, count * size) ? arena_alloc_array(ev->a, count ? count : 1, size) : NULL;
 }
 
+void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size)
+{
+    if (n < *capacity)
+        return v;
+    *capacity = n ? n * 2 : 16;
+    void *grown = eval_alloc(ev, *capacity, size);
+    return grown && n ? memcpy(grown, v, n * size) : grown;
+}
+
 /* ---- vectors ---- */
 
 struct collector {
@@ -105,6 +113,15 @@ bool eval_passing(struct eval *ev, const struct frame *f, const struct promql_no
     ev->keeps_nothing = arg;
     bool ok = eval_vector(ev, f, n, emit, arg);
     ev->keeps_nothing = outer;
+    return ok;
+}
+
+bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n, struct uniqueness *u,
+                         column_emit *emit, void *arg)
+{
+    u->armed = !ev->delayed && names_may_differ(n);
+    bool ok = eval_vector(ev, f, n, emit, arg);
+    uniqueness_deinit(u);
     return ok;
 }
 
@@ -207,10 +224,7 @@ static bool unary_eval(struct eval *ev, const struct frame *f, const struct prom
     if (!n->u.unary.minus)
         return eval_vector(ev, f, n->u.unary.expr, emit, arg);
     struct negator g = { .ev = ev, .n = f->n, .emit = emit, .arg = arg };
-    g.unique.armed = !ev->delayed && names_may_differ(n->u.unary.expr);
-    bool ok = eval_vector(ev, f, n->u.unary.expr, negate_one, &g);
-    uniqueness_deinit(&g.unique);
-    return ok;
+    return eval_dropping_names(ev, f, n->u.unary.expr, &g.unique, negate_one, &g);
 }
 
 static bool vector_node(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
@@ -221,23 +235,7 @@ static bool vector_node(struct eval *ev, const struct frame *f, const struct pro
     case NODE_UNARY: return unary_eval(ev, f, n, emit, arg);
     case NODE_BINARY: return binary_eval(ev, f, n, emit, arg);
     case NODE_AGGREGATE:
-        switch (n->u.aggregate.op) {
-        case AGG_TOPK:
-        case AGG_BOTTOMK:
-        case AGG_LIMITK:
-        case AGG_LIMIT_RATIO: return select_k_eval(ev, f, n, emit, arg);
-        case AGG_SUM:
-        case AGG_AVG:
-        case AGG_COUNT:
-        case AGG_MIN:
-        case AGG_MAX:
-        case AGG_GROUP:
-        case AGG_STDDEV:
-        case AGG_STDVAR:
-        case AGG_COUNT_VALUES:
-        case AGG_QUANTILE: break;
-        }
-        return aggregate_eval(ev, f, n, emit, arg);
+        return (promql_aggregation_selects(n->u.aggregate.op) ? select_k_eval : aggregate_eval)(ev, f, n, emit, arg);
     case NODE_CALL:
         if (n->u.call.fn->range)
             return range_call_eval(ev, f, n, emit, arg);
@@ -294,7 +292,7 @@ static bool scalar_node(struct eval *ev, const struct frame *f, const struct pro
         return true;
     case NODE_BINARY: {
         enum promql_op op = n->u.binary.op;
-        if (op == OP_TRIM_UPPER || op == OP_TRIM_LOWER)
+        if (promql_op_is_trim(op))
             return eval_fail(ev, "operator \"%.*s\" not allowed for Scalar operations", STR_ARG(promql_op_text(op)));
         double *r = eval_alloc(ev, f->n, sizeof *r);
         if (!r || !eval_scalar(ev, f, n->u.binary.l, out) || !eval_scalar(ev, f, n->u.binary.r, r))
@@ -337,16 +335,9 @@ double *eval_scalar_new(struct eval *ev, const struct frame *f, const struct pro
     return v && eval_scalar(ev, f, n, v) ? v : NULL;
 }
 
-static bool drops_name(enum promql_op op)
-{
-    return !promql_op_is_comparison(op) && op != OP_TRIM_UPPER && op != OP_TRIM_LOWER && op != OP_AND && op != OP_OR &&
-           op != OP_UNLESS;
-}
-
 static bool grouped_by_name(const struct promql_node *n)
 {
-    if (n->u.aggregate.op == AGG_TOPK || n->u.aggregate.op == AGG_BOTTOMK || n->u.aggregate.op == AGG_LIMITK ||
-        n->u.aggregate.op == AGG_LIMIT_RATIO)
+    if (promql_aggregation_selects(n->u.aggregate.op))
         return true;
     for (size_t i = 0; i < n->u.aggregate.grouping.n; i++)
         if (!n->u.aggregate.without && str_eq(n->u.aggregate.grouping.v[i], STR("__name__")))
@@ -369,7 +360,7 @@ bool names_may_differ(const struct promql_node *n)
     case NODE_PAREN: return names_may_differ(n->u.paren.expr);
     case NODE_UNARY: return !n->u.unary.minus && names_may_differ(n->u.unary.expr);
     case NODE_CALL: return n->u.call.fn->keeps_name;
-    case NODE_BINARY: return !drops_name(n->u.binary.op);
+    case NODE_BINARY: return n->u.binary.op >= OP_EQ; /* all but arithmetic keep them */
     case NODE_AGGREGATE: return grouped_by_name(n);
     case NODE_NUMBER:
     case NODE_STRING:
@@ -405,12 +396,8 @@ static bool run_all(struct eval *ev, const struct promql_expr *e, struct promql_
     if (!root)
         return false;
     int64_t mint, maxt;
-    struct err cause = { 0 };
-    if (plan_bounds(ev, root, &f, &mint, &maxt) &&
-        !storage_querier(run->storage, ev->a, mint, maxt, &ev->querier, &cause)) {
-        err_set(ev->err, cause.code, "%s", cause.text);
+    if (plan_bounds(ev, root, &f, &mint, &maxt) && !storage_querier(run->storage, ev->a, mint, maxt, &ev->querier, ev->err))
         return false;
-    }
     r->stats.prepare_s = stopwatch_seconds(watch);
     struct stopwatch inner = stopwatch_start();
     bool ok = eval_poll(ev) && result_of_root(ev, root, &f, r);

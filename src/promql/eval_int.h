@@ -106,6 +106,9 @@ static inline void eval_uncount(struct eval *ev, size_t to)
     ev->samples = to;
 }
 MUST_CHECK void *eval_alloc(struct eval *ev, size_t count, size_t size); /* NULL: failed, the error is set */
+/* The array v of n elements, with room for one more. NULL: as above. */
+MUST_CHECK void *eval_grow(struct eval *ev, void *v, size_t n, size_t *capacity, size_t size);
+bool eval_collision(struct eval *ev); /* the error of E2; always false */
 
 /* ---- annotations (note.c) ---- */
 
@@ -116,7 +119,12 @@ void notes_finish(struct eval *ev, bool warnings, struct str_list *out);
 /* ` for metric name "M"`, empty without a name. */
 struct str note_metric(struct eval *ev, struct str metric);
 struct str metric_name(struct labels ls);
-struct str note_number(struct buf *b, double v); /* %g of Go, in b */
+const char *note_quoted(struct eval *ev, struct str s); /* %q of Go */
+const char *note_labels(struct eval *ev, struct labels ls);
+/* The warnings that several functions give. */
+void note_mixed_types(struct eval *ev, uint32_t at, struct str metric);
+void note_mixed_schemas(struct eval *ev, uint32_t at, struct str metric);
+void note_bad_quantile(struct eval *ev, uint32_t at, double q); /* if it is one */
 
 /* ---- columns (column.c) ---- */
 
@@ -125,6 +133,7 @@ void column_clear(struct column *c, size_t n);
 size_t column_cells(const struct column *c, size_t n);
 size_t column_cost(const struct column *c, size_t n); /* samples as the limit counts them */
 struct column *column_keep(struct eval *ev, const struct column *c, size_t n);
+MUST_CHECK bool vector_count(struct eval *ev, size_t n, const struct vector *vec); /* eval_count() of all its columns */
 MUST_CHECK bool column_set_histogram(struct eval *ev, struct column *c, size_t n, size_t i, const struct float_histogram *h);
 static inline void column_set(struct column *c, size_t i, double v)
 {
@@ -155,6 +164,9 @@ struct uniqueness {
 };
 MUST_CHECK bool uniqueness_check(struct eval *ev, struct uniqueness *u, const struct column *c, size_t n);
 void uniqueness_deinit(struct uniqueness *u);
+/* eval_vector() for an emit that drops names, and asks uniqueness_check() of u. */
+MUST_CHECK bool eval_dropping_names(struct eval *ev, const struct frame *f, const struct promql_node *n, struct uniqueness *u,
+                                    column_emit *emit, void *arg);
 
 /* ---- evaluation (eval.c) ---- */
 
@@ -181,6 +193,17 @@ void place_bounds(const struct frame *f, const struct promql_place *p, int64_t *
 static inline int64_t place_time(const struct frame *f, const struct promql_place *p, size_t i)
 {
     return (p->at == AT_TIME ? p->at_ms : frame_time(f, i)) - p->offset.ms;
+}
+
+/* Of a range selector or a subquery. */
+static inline const struct promql_place *range_place(const struct promql_node *n)
+{
+    return n->kind == NODE_SUBQUERY ? &n->u.subquery.place : &n->u.matrix.selector->u.selector.place;
+}
+
+static inline int64_t range_length(const struct promql_node *n)
+{
+    return n->kind == NODE_SUBQUERY ? n->u.subquery.range.ms : n->u.matrix.range.ms;
 }
 
 /* One series below a range function: stale markers are gone. */
@@ -265,7 +288,7 @@ static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
     return c->node->u.call.args[arg]->start;
 }
 
-bool extended_allowed(const char *function, bool anchored);
+MUST_CHECK bool extended_check(struct eval *ev, const char *function, const struct promql_place *p); /* may it have p's modifier? */
 bool extended_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate, struct point *out);
 bool extended_window(const struct window *w, struct window *out); /* resets, changes anchored */
 /* The samples of x[d] anchored|smoothed themselves. */
@@ -325,7 +348,8 @@ struct histogram_total { /* sum or avg of histograms */
 void histogram_total_add(struct eval *ev, struct histogram_total *t, const struct float_histogram *h, bool avg);
 const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t, bool avg);
 struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h);
-bool histogram_equals(const struct float_histogram *a, const struct float_histogram *b); /* bit patterns, hints ignored */
+/* How much of a bucket lies below v, which is inside it. */
+double bucket_share(const struct histogram_bucket *b, double v, bool linear);
 const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h, double at, bool upper);
 
 struct bucket {
@@ -345,9 +369,9 @@ MUST_CHECK bool select_k_eval(struct eval *ev, const struct frame *f, const stru
 MUST_CHECK bool binary_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
 MUST_CHECK bool matching_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
 MUST_CHECK bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg);
-/* One element against another; kind NONE: no element. *keep: a filter comparison holds. */
-MUST_CHECK bool binary_points(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r,
-                              struct point *out, bool *keep, bool *incompatible);
+/* One element against another; kind NONE: the two do not go together. *keep: a filter comparison holds. */
+void binary_points(struct eval *ev, const struct promql_node *n, const struct point *l, const struct point *r, struct point *out,
+                   bool *keep);
 #define VECTOR_FN(name)                                                                            \
     bool name(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 VECTOR_FN(fn_math);

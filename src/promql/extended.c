@@ -4,13 +4,14 @@
 
 #include <math.h>
 
-bool extended_allowed(const char *function, bool anchored)
+bool extended_check(struct eval *ev, const char *function, const struct promql_place *p)
 {
-    static const char *const both[] = { "delta", "increase", "rate" };
-    for (size_t i = 0; i < ARRAY_LEN(both); i++)
-        if (strcmp(both[i], function) == 0)
-            return true;
-    return anchored && (strcmp(function, "changes") == 0 || strcmp(function, "resets") == 0);
+    bool rates = strcmp(function, "delta") == 0 || strcmp(function, "increase") == 0 || strcmp(function, "rate") == 0;
+    bool counts = strcmp(function, "changes") == 0 || strcmp(function, "resets") == 0;
+    if (!(p->anchored || p->smoothed) || rates || (p->anchored && counts))
+        return true;
+    return eval_fail(ev, "%s modifier can only be used with: %s - not with %s", p->anchored ? "anchored" : "smoothed",
+                     p->anchored ? "changes, delta, increase, rate, resets" : "delta, increase, rate", function);
 }
 
 static double between(int64_t t1, double y1, int64_t t2, double y2, int64_t t, bool counter)
@@ -108,9 +109,7 @@ static struct float_histogram *histogram_between(struct eval *ev, const struct f
 
 static bool schema_mix(struct range_call *c)
 {
-    note_warning(c->ev, range_arg_at(c, 0),
-                 "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
-                 STR_ARG(note_metric(c->ev, c->metric)));
+    note_mixed_schemas(c->ev, range_arg_at(c, 0), c->metric);
     return true;
 }
 static void not_a(struct range_call *c, const char *what)
@@ -173,8 +172,7 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool co
 bool extended_rate(struct range_call *c, const struct window *w, bool counter, bool rate, struct point *out)
 {
     if (w->n && w->hn) {
-        note_warning(c->ev, range_arg_at(c, 0), "encountered a mix of histograms and floats%.*s",
-                     STR_ARG(note_metric(c->ev, c->metric)));
+        note_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
         return true;
     }
     return w->hn ? histogram_rate(c, w, counter, rate, out) : float_rate(c, w, counter, rate, out);
@@ -239,7 +237,7 @@ bool smoothed_instant(struct eval *ev, const struct promql_node *n, const struct
                       struct point *out)
 {
     if (w->n && w->hn) {
-        note_warning(ev, n->start, "encountered a mix of histograms and floats%.*s", STR_ARG(note_metric(ev, metric)));
+        note_mixed_types(ev, n->start, metric);
         return true;
     }
     const int64_t *t = w->hn ? w->ht : w->t;
@@ -262,8 +260,7 @@ bool smoothed_instant(struct eval *ev, const struct promql_node *n, const struct
         bool counter = !(a->hint == RESET_GAUGE && b->hint == RESET_GAUGE), across;
         h = custom(a) == custom(b) ? histogram_between(ev, a, t[k - 1], b, t[k], r, counter, &across) : NULL;
         if (!h) {
-            note_warning(ev, n->start, "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
-                         STR_ARG(note_metric(ev, metric)));
+            note_mixed_schemas(ev, n->start, metric);
             return true;
         }
     }

@@ -12,65 +12,20 @@ struct float_histogram *histogram_clone(struct eval *ev, const struct float_hist
     return out;
 }
 
-static bool sides_equal(const struct float_side *a, const struct float_side *b)
-{
-    size_t i = 0, k = 0;
-    /* Empty spans mean nothing unless they carry an offset. */
-    int64_t at_a = 0, at_b = 0;
-    uint32_t in_a = 0, in_b = 0;
-    if (a->buckets_count != b->buckets_count)
-        return false;
-    for (size_t n = 0; n < a->buckets_count; n++) {
-        while (i < a->spans_count && in_a == 0 && (at_a += a->spans[i].offset, a->spans[i].length == 0))
-            i++;
-        while (k < b->spans_count && in_b == 0 && (at_b += b->spans[k].offset, b->spans[k].length == 0))
-            k++;
-        if (i >= a->spans_count || k >= b->spans_count || at_a != at_b || f64_bits(a->buckets[n]) != f64_bits(b->buckets[n]))
-            return false;
-        at_a++;
-        at_b++;
-        if (++in_a == a->spans[i].length) {
-            in_a = 0;
-            i++;
-        }
-        if (++in_b == b->spans[k].length) {
-            in_b = 0;
-            k++;
-        }
-    }
-    return true;
-}
-
-bool histogram_equals(const struct float_histogram *a, const struct float_histogram *b)
-{
-    if (a->schema != b->schema || f64_bits(a->count) != f64_bits(b->count) || f64_bits(a->sum) != f64_bits(b->sum))
-        return false;
-    if (a->schema == HISTOGRAM_SCHEMA_CUSTOM) {
-        if (a->custom_values_count != b->custom_values_count)
-            return false;
-        for (size_t i = 0; i < a->custom_values_count; i++)
-            if (f64_bits(a->custom_values[i]) != f64_bits(b->custom_values[i]))
-                return false;
-    }
-    return a->zero_threshold == b->zero_threshold && f64_bits(a->zero_count) == f64_bits(b->zero_count) &&
-           sides_equal(&a->positive, &b->positive) && sides_equal(&a->negative, &b->negative);
-}
-
 /* ---- native: quantile ---- */
 
-/* Does the histogram have populated buckets on that side? Decides how the zero bucket is read. */
-static bool has_side(const struct float_side *s)
+/* A bucket around zero of a histogram that has buckets on one side only ends at zero. */
+static void cut_at_zero(const struct float_histogram *h, struct histogram_bucket *b)
 {
-    return s->buckets_count > 0;
+    if (h->negative.buckets_count == 0 && h->positive.buckets_count > 0)
+        b->lower = 0;
+    else if (h->positive.buckets_count == 0 && h->negative.buckets_count > 0)
+        b->upper = 0;
 }
 
 static double within_bucket(const struct float_histogram *h, const struct histogram_bucket *b, double f)
 {
-    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM || b->lower <= 0) {
-        if (!(b->lower < 0 && b->upper < 0) || h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-            return b->lower + (b->upper - b->lower) * f;
-    }
-    if (b->lower <= 0 && b->upper >= 0)
+    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM || (b->lower <= 0 && !(b->lower < 0 && b->upper < 0)))
         return b->lower + (b->upper - b->lower) * f;
     double lo = log2(fabs(b->lower)), hi = log2(fabs(b->upper));
     if (b->lower > 0)
@@ -101,10 +56,7 @@ double histogram_quantile_of(struct eval *ev, double q, const struct float_histo
     }
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
     if (!custom && b.lower < 0 && b.upper > 0) {
-        if (!has_side(&h->negative) && has_side(&h->positive))
-            b.lower = 0;
-        else if (!has_side(&h->positive) && has_side(&h->negative))
-            b.upper = 0;
+        cut_at_zero(h, &b);
     } else if (custom) {
         if (isinf(b.lower)) {
             if (b.upper <= 0)
@@ -144,6 +96,15 @@ struct rank_of {
     double value, rank;
     bool set;
 };
+double bucket_share(const struct histogram_bucket *b, double v, bool linear)
+{
+    if (linear)
+        return (v - b->lower) / (b->upper - b->lower);
+    if (b->lower > 0)
+        return (log2(v) - log2(b->lower)) / (log2(b->upper) - log2(b->lower));
+    return 1 - (log2(fabs(v)) - log2(fabs(b->upper))) / (log2(fabs(b->lower)) - log2(fabs(b->upper)));
+}
+
 static void rank_step(const struct float_histogram *h, const struct histogram_bucket *b, double rank, struct rank_of *r)
 {
     if (r->set)
@@ -156,16 +117,8 @@ static void rank_step(const struct float_histogram *h, const struct histogram_bu
     }
     if (!(b->lower < v && b->upper > v))
         return;
-    double p;
-    if (isinf(b->lower) && b->lower < 0)
-        p = 1;
-    else if (h->schema == HISTOGRAM_SCHEMA_CUSTOM || (b->lower <= 0 && b->upper >= 0))
-        p = (v - b->lower) / (b->upper - b->lower);
-    else if (b->lower > 0)
-        p = (log2(v) - log2(b->lower)) / (log2(b->upper) - log2(b->lower));
-    else
-        p = 1 - (log2(fabs(v)) - log2(fabs(b->upper))) / (log2(fabs(b->lower)) - log2(fabs(b->upper)));
-    r->rank = rank + b->count * p;
+    bool linear = h->schema == HISTOGRAM_SCHEMA_CUSTOM || (b->lower <= 0 && b->upper >= 0);
+    r->rank = rank + b->count * (isinf(b->lower) && b->lower < 0 ? 1 : bucket_share(b, v, linear));
     r->set = true;
 }
 
@@ -183,12 +136,8 @@ double histogram_fraction_of(struct eval *ev, double lower, double upper, const 
     histogram_walk_start(&w, h, false);
     while (histogram_walk_next(&w, &b)) {
         /* A first custom bucket that ends at 0 holds what is not above it: it does not begin there. */
-        if (b.lower <= 0 && b.upper >= 0 && !(h->schema == HISTOGRAM_SCHEMA_CUSTOM && b.upper == 0)) {
-            if (!has_side(&h->negative) && has_side(&h->positive))
-                b.lower = 0;
-            else if (!has_side(&h->positive) && has_side(&h->negative))
-                b.upper = 0;
-        }
+        if (b.lower <= 0 && b.upper >= 0 && !(h->schema == HISTOGRAM_SCHEMA_CUSTOM && b.upper == 0))
+            cut_at_zero(h, &b);
         rank_step(h, &b, rank, &lo);
         rank_step(h, &b, rank, &hi);
         rank += b.count;

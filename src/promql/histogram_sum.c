@@ -15,13 +15,6 @@ static bool any_infinite(const struct float_histogram *h)
     return inf;
 }
 
-static void total_start(struct eval *ev, struct histogram_total *t, const struct float_histogram *h)
-{
-    t->h = histogram_clone(ev, h);
-    t->c = ARENA_NEW(ev->a, struct float_histogram);
-    float_histogram_kahan_init(ev->a, t->h, t->c);
-}
-
 void histogram_total_add(struct eval *ev, struct histogram_total *t, const struct float_histogram *h, bool avg)
 {
     if (t->failed)
@@ -30,7 +23,9 @@ void histogram_total_add(struct eval *ev, struct histogram_total *t, const struc
     t->seen_reset |= h->hint == RESET_YES;
     t->seen_no_reset |= h->hint == RESET_NO;
     if (t->n == 1) {
-        total_start(ev, t, h);
+        t->h = histogram_clone(ev, h);
+        t->c = ARENA_NEW(ev->a, struct float_histogram);
+        float_histogram_kahan_init(ev->a, t->h, t->c);
         return;
     }
     struct histogram_notes notes = { 0 };
@@ -88,13 +83,7 @@ struct kept {
 /* What of a bucket whose bounds are finite, or zero bucket, stays when cut at v. */
 static struct kept cut_inside(const struct histogram_bucket *b, double v, bool upper, bool linear)
 {
-    double p;
-    if (linear)
-        p = (v - b->lower) / (b->upper - b->lower);
-    else if (b->lower > 0)
-        p = (log2(v) - log2(b->lower)) / (log2(b->upper) - log2(b->lower));
-    else
-        p = 1 - (log2(fabs(v)) - log2(fabs(b->upper))) / (log2(fabs(b->lower)) - log2(fabs(b->upper)));
+    double p = bucket_share(b, v, linear);
     double lo = upper ? b->lower : v, hi = upper ? v : b->upper;
     struct kept k = { b->count * (upper ? p : 1 - p), (lo + hi) / 2 };
     if (!linear)
@@ -118,8 +107,6 @@ static struct kept cut_first_custom(const struct histogram_bucket *b, double v, 
         return (struct kept){ b->count, whole };
     if (v >= 0 && b->upper > v)
         return (struct kept){ b->count * (1 - v / b->upper), (v + b->upper) / 2 };
-    if (v < 0 && b->upper > 0)
-        return (struct kept){ 0, 0 };
     return (struct kept){ 0, 0 };
 }
 

@@ -5,7 +5,6 @@
  * begins, so that one input may give several columns that never share a step. */
 #include "promql/eval_int.h"
 
-
 #define IDENTITY_COUNT 2
 static const struct str identity[IDENTITY_COUNT] = { STR_INIT("instance"), STR_INIT("job") };
 
@@ -25,10 +24,10 @@ struct info_call {
     size_t infos_count, infos_capacity;
 };
 
-static bool names_accept(const struct info_call *z, struct str name)
+static bool all_accept(const struct matcher *v, size_t n, struct str value)
 {
-    for (size_t i = 0; i < z->names_count; i++)
-        if (!matcher_matches_value(&z->names[i], name))
+    for (size_t i = 0; i < n; i++)
+        if (!matcher_matches_value(&v[i], value))
             return false;
     return true;
 }
@@ -68,7 +67,6 @@ static bool split_matchers(struct info_call *z, struct regex **implied)
 /* The first selector of v decides when info series are looked at. */
 struct first_place {
     struct promql_place place;
-    int64_t offset;
     bool found;
 };
 static void find_place(const struct promql_node *n, int64_t offset, struct first_place *out)
@@ -91,29 +89,8 @@ static void find_place(const struct promql_node *n, int64_t offset, struct first
         }
         return;
     }
-    switch (n->kind) {
-    case NODE_MATRIX: find_place(n->u.matrix.selector, offset, out); break;
-    case NODE_PAREN: find_place(n->u.paren.expr, offset, out); break;
-    case NODE_UNARY: find_place(n->u.unary.expr, offset, out); break;
-    case NODE_BINARY:
-        find_place(n->u.binary.l, offset, out);
-        find_place(n->u.binary.r, offset, out);
-        break;
-    case NODE_CALL:
-        for (size_t i = 0; i < n->u.call.args_count; i++)
-            find_place(n->u.call.args[i], offset, out);
-        break;
-    case NODE_AGGREGATE:
-        if (n->u.aggregate.param)
-            find_place(n->u.aggregate.param, offset, out);
-        find_place(n->u.aggregate.expr, offset, out);
-        break;
-    case NODE_NUMBER:
-    case NODE_STRING:
-    case NODE_SELECTOR:
-    case NODE_SUBQUERY:
-    case NODE_DURATION: break;
-    }
+    for (size_t i = 0; promql_child(n, i); i++)
+        find_place(promql_child(n, i), offset, out);
 }
 
 static struct str info_key(struct info_call *z, struct str name, struct labels ls)
@@ -131,25 +108,11 @@ static bool info_take(void *arg, struct column *c)
 {
     struct info_call *z = arg;
     struct eval *ev = z->ev;
-    for (size_t i = 0; i < z->f->n; i++) {
-        if (c->kind[i] != CELL_HISTOGRAM)
-            continue;
-        struct buf b = { 0 };
-        labels_write_prometheus(&b, c->labels);
-        eval_fail(ev, "this should be an info metric, with float samples: %.*s", STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
+    for (size_t i = 0; i < z->f->n; i++)
+        if (c->kind[i] == CELL_HISTOGRAM)
+            return eval_fail(ev, "this should be an info metric, with float samples: %s", note_labels(ev, c->labels));
+    if (!(z->infos = eval_grow(ev, z->infos, z->infos_count, &z->infos_capacity, sizeof *z->infos)))
         return false;
-    }
-    if (z->infos_count == z->infos_capacity) {
-        size_t capacity = z->infos_capacity ? z->infos_capacity * 2 : 16;
-        struct info_series *v = eval_alloc(ev, capacity, sizeof *v);
-        if (!v)
-            return false;
-        if (z->infos_count)
-            memcpy(v, z->infos, z->infos_count * sizeof *v);
-        z->infos = v;
-        z->infos_capacity = capacity;
-    }
     struct info_series *s = &z->infos[z->infos_count++];
     s->labels = c->labels;
     s->key = info_key(z, metric_name(c->labels), c->labels);
@@ -208,12 +171,9 @@ static bool select_infos(struct info_call *z, struct regex **res)
     struct first_place place = { 0 };
     find_place(z->node->u.call.args[0], 0, &place);
     struct matcher *v = arena_alloc_array(ev->a, z->names_count + z->data_count + IDENTITY_COUNT, sizeof *v);
-    size_t n = 0;
+    size_t n = z->names_count + z->data_count;
     memcpy(v, z->names, z->names_count * sizeof *v);
-    n = z->names_count;
-    if (z->data_count)
-        memcpy(v + n, z->data, z->data_count * sizeof *v);
-    n += z->data_count;
+    memcpy(v + z->names_count, z->data, z->data_count * sizeof *v);
     for (size_t i = 0; i < IDENTITY_COUNT; i++) {
         bool constrained;
         if (!identity_pattern(z, identity[i], &v[n], &res[i], &constrained))
@@ -229,25 +189,11 @@ static bool select_infos(struct info_call *z, struct regex **res)
     return eval_vector(ev, z->f, &sel, info_take_times, &t);
 }
 
-static bool data_accepts_empty(const struct info_call *z)
-{
-    for (size_t i = 0; i < z->data_count; i++)
-        if (!matcher_matches_value(&z->data[i], STR_EMPTY))
-            return false;
-    return true;
-}
-
 static bool duplicate_info(struct info_call *z, const struct info_series *a, const struct info_series *b, size_t i)
 {
-    struct buf x = { 0 }, y = { 0 };
-    labels_write_prometheus(&x, a->labels);
-    labels_write_prometheus(&y, b->labels);
     long long t = (long long)(a->times->v[i] * 1000);
-    eval_fail(z->ev, "found duplicate series for info metric: existing %.*s @ %lld, new %.*s @ %lld", STR_ARG(buf_view(&x)), t,
-              STR_ARG(buf_view(&y)), t);
-    buf_deinit(&x);
-    buf_deinit(&y);
-    return false;
+    return eval_fail(z->ev, "found duplicate series for info metric: existing %s @ %lld, new %s @ %lld",
+                     note_labels(z->ev, a->labels), t, note_labels(z->ev, b->labels), t);
 }
 
 /* Labels of the info series of one name that fits the series at a step. */
@@ -305,9 +251,9 @@ static bool join_series(struct info_call *z, struct column *c)
     for (size_t k = 0; k < z->infos_count; k++)
         if (str_eq(info_key(z, metric_name(z->infos[k].labels), c->labels), z->infos[k].key))
             candidates[count++] = k;
-    bool keep_unmatched = data_accepts_empty(z);
+    bool keep_unmatched = all_accept(z->data, z->data_count, STR_EMPTY);
     struct column *out = NULL;
-    struct vector parts = { 0 };
+    const size_t first = z->out.n; /* of this series' results */
     for (size_t i = 0; i < n; i++) {
         if (c->kind[i] == CELL_NONE)
             continue;
@@ -319,11 +265,11 @@ static bool join_series(struct info_call *z, struct column *c)
             continue;
         if (!out || !labels_eq(out->labels, ls)) {
             out = NULL;
-            for (size_t k = 0; k < parts.n && !out; k++)
-                if (labels_eq(parts.v[k]->labels, ls))
-                    out = parts.v[k];
+            for (size_t k = first; k < z->out.n && !out; k++)
+                if (labels_eq(z->out.v[k]->labels, ls))
+                    out = z->out.v[k];
             if (!out) {
-                if (!(out = column_new(ev, n)) || !vector_add(ev, &parts, out))
+                if (!(out = column_new(ev, n)) || !vector_add(ev, &z->out, out))
                     return false;
                 out->labels = ls;
                 out->drop_name = c->drop_name;
@@ -334,9 +280,6 @@ static bool join_series(struct info_call *z, struct column *c)
         else if (!column_set_histogram(ev, out, n, i, c->h[i]))
             return false;
     }
-    for (size_t k = 0; k < parts.n; k++)
-        if (!vector_add(ev, &z->out, parts.v[k]))
-            return false;
     return true;
 }
 
@@ -354,15 +297,11 @@ bool fn_info(struct eval *ev, const struct frame *f, const struct promql_node *n
         ok = select_infos(&z, res);
     for (size_t k = 0; k < z.in.n && ok; k++) {
         struct column *c = z.in.v[k];
-        ok = eval_poll(ev) && (names_accept(&z, metric_name(c->labels)) ? vector_add(ev, &z.out, c) : join_series(&z, c));
+        bool is_info = all_accept(z.names, z.names_count, metric_name(c->labels));
+        ok = eval_poll(ev) && (is_info ? vector_add(ev, &z.out, c) : join_series(&z, c));
     }
     for (size_t i = 0; i < ARRAY_LEN(res); i++)
         regex_release(res[i]);
     eval_uncount(ev, before);
-    if (!ok)
-        return false;
-    for (size_t k = 0; k < z.out.n; k++)
-        if (!eval_count(ev, column_cost(z.out.v[k], f->n)))
-            return false;
-    return vector_merge(ev, f->n, &z.out) && emit_vector(ev, f->n, &z.out, emit, arg);
+    return ok && vector_count(ev, f->n, &z.out) && vector_merge(ev, f->n, &z.out) && emit_vector(ev, f->n, &z.out, emit, arg);
 }

@@ -75,14 +75,7 @@ static bool accept_one(struct lexer *l, const char *set)
 static void push(struct lexer *l, enum token_kind kind, struct str text)
 {
     struct tokens *o = l->out;
-    if (o->n == o->capacity) {
-        size_t capacity = o->capacity ? o->capacity * 2 : 32;
-        struct token *v = arena_alloc_array(l->a, capacity, sizeof *v);
-        if (o->n)
-            memcpy(v, o->v, o->n * sizeof *v);
-        o->v = v;
-        o->capacity = capacity;
-    }
+    ARENA_RESERVE(l->a, o->v, o->capacity, o->n + 1);
     o->v[o->n++] = (struct token){ kind, (uint32_t)l->start, (uint32_t)l->pos, text };
     l->start = l->pos;
 }
@@ -90,8 +83,8 @@ static void emit(struct lexer *l, enum token_kind kind)
 {
     push(l, kind, str_of(l->text.p + l->start, l->pos - l->start));
 }
-static void fail(struct lexer *l, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static void fail(struct lexer *l, const char *fmt, ...)
+/* Always false. */
+static bool PRINTF_LIKE(2, 3) fail(struct lexer *l, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -99,27 +92,15 @@ static void fail(struct lexer *l, const char *fmt, ...)
     va_end(ap);
     push(l, T_ERROR, text);
     l->failed = true;
+    return false;
 }
 /* The character at byte `at` as Go's %q of a rune. */
 static struct str quoted_rune(struct lexer *l, size_t at)
 {
     if (at >= l->text.n)
         return STR("'\\ufffd'"); /* upstream's end marker is no valid rune */
-    size_t size;
-    rune r = utf8_decode(str_from(l->text, at), &size);
     struct buf b = { 0 };
-    switch (r) {
-    case '\'': buf_c(&b, "'\\''"); break;
-    case '"': buf_c(&b, "'\"'"); break;
-    default: {
-        struct buf q = { 0 };
-        go_quote(&q, str_of(l->text.p + at, size));
-        buf_byte(&b, '\'');
-        buf_append(&b, q.p + 1, q.n - 2);
-        buf_byte(&b, '\'');
-        buf_deinit(&q);
-    }
-    }
+    go_quote_rune(&b, str_from(l->text, at));
     return arena_str_take(l->a, &b);
 }
 #define RUNE_AT(l, at) STR_ARG(quoted_rune((l), (at)))
@@ -179,18 +160,12 @@ static bool rest_of_duration(struct lexer *l)
 
 static void lex_number(struct lexer *l)
 {
-    if (scan_number(l)) {
+    if (scan_number(l))
         emit(l, T_NUMBER);
-        return;
-    }
-    if (rest_of_duration(l)) {
+    else if (rest_of_duration(l))
         emit(l, T_DURATION);
-        return;
-    }
-    struct buf q = { 0 };
-    go_quote(&q, str_of(l->text.p + l->start, l->pos - l->start));
-    fail(l, "bad number or duration syntax: %.*s", STR_ARG(buf_view(&q)));
-    buf_deinit(&q);
+    else
+        fail(l, "bad number or duration syntax: %s", go_quoted(str_sub(l->text, l->start, l->pos - l->start)).text);
 }
 
 /* Go's %#U of the character at the cursor. */
@@ -209,7 +184,7 @@ static bool lex_escape(struct lexer *l, char quote)
     int c = peek(l), digits = 0;
     uint32_t base = 16, max = 0x10FFFF, v = 0;
     if (c == END_OF_TEXT)
-        return fail(l, "escape sequence not terminated"), false;
+        return fail(l, "escape sequence not terminated");
     if ((c && strchr("abfnrtv\\", c)) || c == quote)
         return l->pos++, true;
     if (c >= '0' && c <= '7') {
@@ -221,19 +196,19 @@ static bool lex_escape(struct lexer *l, char quote)
         max = c == 'x' ? 255 : max;
         l->pos++;
     } else {
-        return fail(l, "unknown escape sequence %.*s", STR_ARG(named_rune(l))), false;
+        return fail(l, "unknown escape sequence %.*s", STR_ARG(named_rune(l)));
     }
     for (; digits > 0; digits--, l->pos++) {
         c = peek(l);
         int d = c == END_OF_TEXT ? -1 : ascii_xdigit_value((char)c);
         if (c == END_OF_TEXT)
-            return fail(l, "escape sequence not terminated"), false;
+            return fail(l, "escape sequence not terminated");
         if (d < 0 || (uint32_t)d >= base)
-            return fail(l, "illegal character %.*s in escape sequence", STR_ARG(named_rune(l))), false;
+            return fail(l, "illegal character %.*s in escape sequence", STR_ARG(named_rune(l)));
         v = v * base + (uint32_t)d;
     }
     if (v > max || (v >= 0xD800 && v < 0xE000))
-        return fail(l, "escape sequence is an invalid Unicode code point"), false;
+        return fail(l, "escape sequence is an invalid Unicode code point");
     return true;
 }
 
@@ -294,10 +269,9 @@ static void lex_word(struct lexer *l)
     emit(l, has_colon ? T_METRIC_IDENTIFIER : T_IDENTIFIER);
 }
 
-/* Skips white space and comments; true if it moved. */
-static bool skip_space(struct lexer *l)
+/* Skips white space and comments. */
+static void skip_space(struct lexer *l)
 {
-    size_t before = l->pos;
     for (;;) {
         int c = peek(l);
         if (is_space(c)) {
@@ -310,7 +284,6 @@ static bool skip_space(struct lexer *l)
         }
     }
     l->start = l->pos;
-    return l->pos != before;
 }
 
 static void one(struct lexer *l, enum token_kind kind)
@@ -511,104 +484,31 @@ struct str promql_token_desc(struct arena *a, const struct token *t)
     if (t->kind == T_METRIC_IDENTIFIER)
         return arena_printf(a, "metric identifier \"%.*s\"", STR_ARG(t->text));
     if (t->kind == T_STRING || t->kind == T_NUMBER || t->kind == T_DURATION) {
-        struct buf q = { 0 };
-        go_quote(&q, t->text.n > 10 ? utf8_prefix(t->text, 10) : t->text);
         const char *what = t->kind == T_STRING ? "string" : t->kind == T_NUMBER ? "number" : "duration";
-        struct str s = arena_printf(a, "%s %.*s%s", what, STR_ARG(buf_view(&q)), t->text.n > 10 ? "..." : "");
-        buf_deinit(&q);
-        return s;
+        return arena_printf(a, "%s %s%s", what, go_quoted(utf8_prefix(t->text, 10)).text, t->text.n > 10 ? "..." : "");
     }
-    struct buf lower = { 0 };
-    for (size_t i = 0; i < t->text.n; i++)
-        buf_byte(&lower, ascii_lower(t->text.p[i]));
-    struct str word = buf_view(&lower), s;
+    const char *word = arena_lower(a, t->text).p;
     if ((t->kind >= T_ADD && t->kind <= T_ATAN2) || t->kind == T_AT)
-        s = arena_printf(a, "<op:%.*s>", STR_ARG(word));
-    else if (t->kind >= T_SUM && t->kind <= T_LIMIT_RATIO)
-        s = arena_printf(a, "<aggr:%.*s>", STR_ARG(word));
-    else if (t->kind >= T_OFFSET && t->kind <= T_BOOL)
-        s = arena_printf(a, "<%.*s>", STR_ARG(word));
-    else
-        s = arena_printf(a, "\"%.*s\"", STR_ARG(word));
-    buf_deinit(&lower);
-    return s;
+        return arena_printf(a, "<op:%s>", word);
+    if (t->kind >= T_SUM && t->kind <= T_LIMIT_RATIO)
+        return arena_printf(a, "<aggr:%s>", word);
+    return arena_printf(a, t->kind >= T_OFFSET && t->kind <= T_BOOL ? "<%s>" : "\"%s\"", word);
 }
 
 /* ---- strings ---- */
 
-static bool hex_value(struct str s, size_t digits, uint32_t *v)
-{
-    if (s.n < digits)
-        return false;
-    *v = 0;
-    for (size_t i = 0; i < digits; i++) {
-        int x = ascii_xdigit_value(s.p[i]);
-        if (x < 0)
-            return false;
-        *v = *v << 4 | (uint32_t)x;
-    }
-    return true;
-}
-
-/* The escape after a backslash at s.p[0]; *used counts from there. */
-static bool unescape(struct str s, char quote, struct buf *out, size_t *used)
-{
-    static const char from[] = "abfnrtv\\", to[] = "\a\b\f\n\r\t\v\\";
-    if (s.n == 0)
-        return false;
-    char c = s.p[0];
-    const char *simple = c ? strchr(from, c) : NULL;
-    uint32_t v = 0;
-    *used = 1;
-    if (simple || c == quote) {
-        buf_byte(out, simple ? to[simple - from] : quote);
-        return true;
-    }
-    if (c >= '0' && c <= '7') {
-        for (size_t i = 0; i < 3; i++) {
-            if (i >= s.n || s.p[i] < '0' || s.p[i] > '7')
-                return false;
-            v = v << 3 | (uint32_t)(s.p[i] - '0');
-        }
-        *used = 3;
-        buf_byte(out, (char)(unsigned char)v);
-        return v <= 255;
-    }
-    size_t digits = c == 'x' ? 2 : c == 'u' ? 4 : c == 'U' ? 8 : 0;
-    if (digits == 0 || !hex_value(str_from(s, 1), digits, &v))
-        return false;
-    *used = digits + 1;
-    if (c == 'x') {
-        buf_byte(out, (char)(unsigned char)v);
-        return true;
-    }
-    if (v > 0x10FFFF || (v >= 0xD800 && v <= 0xDFFF))
-        return false;
-    utf8_append(out, v);
-    return true;
-}
-
-bool promql_unquote(struct arena *a, struct str quoted, struct str *out, struct err *err)
+struct str promql_unquote(struct arena *a, struct str quoted)
 {
     ASSERT(quoted.n >= 2);
     char quote = quoted.p[0];
     struct str body = str_sub(quoted, 1, quoted.n - 2);
-    if (quote == '`' || str_find_byte(body, '\\') == STR_NPOS) {
-        *out = arena_str(a, body);
-        return true;
-    }
+    if (quote == '`' || str_find_byte(body, '\\') == STR_NPOS)
+        return arena_str(a, body);
+
     struct buf b = { 0 };
-    bool ok = true;
-    for (size_t i = 0; i < body.n && ok;) {
-        if (body.p[i] != '\\') {
-            buf_byte(&b, body.p[i++]);
-            continue;
-        }
-        size_t used;
-        ok = unescape(str_from(body, i + 1), quote, &b, &used);
-        i += used + 1;
+    while (body.n > 0) {
+        bool ok = go_unquote_char(&b, &body, quote);
+        ASSERT(ok); /* lex_string() has looked */
     }
-    *out = ok ? arena_str(a, buf_view(&b)) : STR_EMPTY;
-    buf_deinit(&b);
-    return ok || err_set(err, ERR_INVALID, "unknown escape sequence");
+    return arena_str_take(a, &b);
 }

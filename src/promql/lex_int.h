@@ -42,8 +42,7 @@ struct tokens {
 void promql_lex(struct arena *a, struct str text, struct tokens *out);
 /* `identifier "x"`, `<op:+>`, ...: what errors call the token. */
 struct str promql_token_desc(struct arena *a, const struct token *t);
-/* The value of a string token; ERR_INVALID with Go's words. */
-MUST_CHECK bool promql_unquote(struct arena *a, struct str quoted, struct str *out, struct err *err);
+struct str promql_unquote(struct arena *a, struct str quoted); /* the value of a string token */
 static inline bool token_is_keyword(enum token_kind k)
 {
     return k >= T_AND && k <= T_MIN_OF;

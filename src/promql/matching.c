@@ -32,44 +32,17 @@ struct matching {
     struct vector out;
 };
 
-static struct labels signature_labels(struct matching *z, struct labels ls)
-{
-    return labels_project(z->ev, ls, &z->m->labels, z->m->on);
-}
 static struct str signature(struct matching *z, struct labels ls)
 {
     return labels_project_bytes(&z->key, ls, &z->m->labels, z->m->on);
 }
 
-static void quoted_labels(struct buf *b, struct labels ls)
-{
-    buf_byte(b, '{');
-    for (size_t i = 0; i < ls.n; i++) {
-        buf_c(b, i ? ", " : "");
-        if (label_name_is_classic(ls.v[i].name))
-            buf_str(b, ls.v[i].name);
-        else
-            go_quote(b, ls.v[i].name);
-        buf_byte(b, '=');
-        go_quote(b, ls.v[i].value);
-    }
-    buf_byte(b, '}');
-}
-
 static bool duplicate_one(struct matching *z, struct labels sig, struct labels before, struct labels now)
 {
-    struct buf s = { 0 }, x = { 0 }, y = { 0 };
-    quoted_labels(&s, sig);
-    quoted_labels(&x, now);
-    quoted_labels(&y, before);
-    eval_fail(z->ev,
-              "found duplicate series for the match group %.*s on the %s hand-side of the operation: [%.*s, %.*s];many-to-many "
-              "matching not allowed: matching labels must be unique on one side",
-              STR_ARG(buf_view(&s)), z->swapped ? "left" : "right", STR_ARG(buf_view(&x)), STR_ARG(buf_view(&y)));
-    buf_deinit(&s);
-    buf_deinit(&x);
-    buf_deinit(&y);
-    return false;
+    return eval_fail(z->ev,
+                     "found duplicate series for the match group %s on the %s hand-side of the operation: [%s, %s];many-to-many "
+                     "matching not allowed: matching labels must be unique on one side",
+                     note_labels(z->ev, sig), z->swapped ? "left" : "right", note_labels(z->ev, now), note_labels(z->ev, before));
 }
 
 static uint8_t *any_cells(struct eval *ev, const struct vector *v, size_t n)
@@ -89,7 +62,7 @@ static struct entry *entry_get(struct matching *z, struct labels ls, bool create
         return e;
     size_t n = z->f->n;
     e = ARENA_NEW(z->ev->a, struct entry);
-    e->base = signature_labels(z, ls);
+    e->base = labels_project(z->ev, ls, &z->m->labels, z->m->on);
     e->at = eval_alloc(z->ev, n, sizeof(struct column *));
     e->matched = e->at ? eval_alloc(z->ev, n, 1) : NULL;
     if (!e->matched)
@@ -118,19 +91,14 @@ static bool index_one_side(struct matching *z)
     return true;
 }
 
-static bool keeps_name(const struct promql_node *n)
-{
-    enum promql_op op = n->u.binary.op;
-    return promql_op_is_comparison(op) || op == OP_TRIM_UPPER || op == OP_TRIM_LOWER;
-}
-
 /* Labels of a result from the many side's labels and the one side's. */
 static struct labels result_labels(struct matching *z, struct labels many, struct labels one)
 {
     struct eval *ev = z->ev;
     const struct promql_node *n = z->node;
     struct labels ls = many;
-    if (!keeps_name(n) || (n->u.binary.return_bool && !ev->delayed))
+    bool keeps_name = promql_op_is_comparison(n->u.binary.op) || promql_op_is_trim(n->u.binary.op);
+    if (!keeps_name || (n->u.binary.return_bool && !ev->delayed))
         ls = labels_without_name(ev, ls);
     if (z->m->card == CARD_ONE_TO_ONE) {
         if (z->m->on) {
@@ -174,21 +142,20 @@ static struct point cell_of(const struct column *c, size_t i)
 
 /* One result cell into `out`. */
 static bool combine(struct matching *z, size_t i, const struct point *many, const struct point *one, struct column *out,
-                    size_t *cells, bool *valid, bool *keep)
+                    size_t *cells, bool *valid)
 {
     const struct promql_node *n = z->node;
     const struct point *l = z->swapped ? one : many, *r = z->swapped ? many : one;
     struct point p;
-    bool bad;
-    if (!binary_points(z->ev, n, l, r, &p, keep, &bad))
-        return false;
-    *valid = !bad && p.kind != CELL_NONE;
+    bool keep;
+    binary_points(z->ev, n, l, r, &p, &keep);
+    *valid = p.kind != CELL_NONE;
     if (!*valid)
         return true;
     if (promql_op_is_comparison(n->u.binary.op)) {
         if (n->u.binary.return_bool)
-            p = (struct point){ CELL_FLOAT, *keep, NULL };
-        else if (!*keep)
+            p = (struct point){ CELL_FLOAT, keep, NULL };
+        else if (!keep)
             return true;
     }
     ++*cells;
@@ -243,13 +210,11 @@ static bool many_one(struct matching *z, struct column *c, struct entry *e)
         if (!out && !(out = column_new(z->ev, n)))
             return false;
         struct point many = cell_of(c, i), other = one ? cell_of(one, i) : filled;
-        bool valid, keep;
-        if (!combine(z, i, &many, &other, out, &cells, &valid, &keep))
+        bool valid;
+        if (!combine(z, i, &many, &other, out, &cells, &valid))
             return false;
         if (valid && !unique_result(z, e, i, ls))
             return false;
-        if (!valid && e->matched)
-            e->matched[i] |= 0;
     }
     return !cells || keep_result(z, out, ls);
 }
@@ -282,8 +247,8 @@ static bool unmatched_ones(struct matching *z)
             if (!out && !(out = column_new(z->ev, z->f->n)))
                 return false;
             struct point other = cell_of(one, i);
-            bool valid, keep;
-            if (!combine(z, i, &filled, &other, out, &cells, &valid, &keep))
+            bool valid;
+            if (!combine(z, i, &filled, &other, out, &cells, &valid))
                 return false;
         }
         if (cells && !keep_result(z, out, ls))
@@ -396,8 +361,6 @@ bool sets_eval(struct eval *ev, const struct frame *f, const struct promql_node 
     if (!ok)
         return false;
     eval_uncount(ev, before);
-    for (size_t k = 0; k < l.n; k++)
-        if (!eval_count(ev, column_cost(l.v[k], f->n)))
-            return false;
-    return emit_vector(ev, f->n, &l, emit, arg) && (op != OP_OR || emit_vector(ev, f->n, &r, emit, arg));
+    return vector_count(ev, f->n, &l) && emit_vector(ev, f->n, &l, emit, arg) &&
+           (op != OP_OR || emit_vector(ev, f->n, &r, emit, arg));
 }

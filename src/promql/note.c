@@ -15,22 +15,14 @@ static struct note *note_get(struct eval *ev, struct str gist)
         return &ns->v[at - 1];
     if (ns->n >= NOTES_MAX)
         return NULL;
-    if (ns->n == ns->capacity) {
-        size_t capacity = ns->capacity ? ns->capacity * 2 : 8;
-        struct note *v = arena_alloc_array(ev->a, capacity, sizeof *v);
-        if (ns->n)
-            memcpy(v, ns->v, ns->n * sizeof *v);
-        ns->v = v;
-        ns->capacity = capacity;
-    }
+    ARENA_RESERVE(ev->a, ns->v, ns->capacity, ns->n + 1);
     struct note *n = &ns->v[ns->n++];
     *n = (struct note){ .gist = arena_str(ev->a, gist) };
     map_put(&ns->by_gist, n->gist, (void *)(uintptr_t)ns->n);
     return n;
 }
 
-static void note_add(struct eval *ev, bool is_warning, uint32_t at, const char *fmt, va_list ap) PRINTF_LIKE(4, 0);
-static void note_add(struct eval *ev, bool is_warning, uint32_t at, const char *fmt, va_list ap)
+static void PRINTF_LIKE(4, 0) note_add(struct eval *ev, bool is_warning, uint32_t at, const char *fmt, va_list ap)
 {
     struct buf b = { 0 };
     buf_vprintf(&b, fmt, ap);
@@ -108,14 +100,8 @@ static void write_time(struct buf *b, int64_t t)
 
 static struct str final_text(struct eval *ev, const struct note *n)
 {
-    uint32_t line = 1, column = 1;
-    for (uint32_t i = 0; i < n->at && i < ev->text.n; i++) {
-        column++;
-        if (ev->text.p[i] == '\n') {
-            line++;
-            column = 1;
-        }
-    }
+    uint32_t line, column;
+    promql_position(ev->text, n->at, &line, &column);
     struct buf b = { 0 };
     buf_c(&b, n->is_warning ? "PromQL warning: " : "PromQL info: ");
     if (n->forced) {
@@ -149,9 +135,34 @@ void notes_finish(struct eval *ev, bool warnings, struct str_list *out)
     *out = (struct str_list){ v, n };
 }
 
-struct str note_number(struct buf *b, double v)
+const char *note_quoted(struct eval *ev, struct str s)
 {
-    buf_reset(b);
-    num_write_f64(b, v, 'g', -1);
-    return buf_view(b);
+    struct buf b = { 0 };
+    go_quote(&b, s);
+    return arena_str_take(ev->a, &b).p;
+}
+
+const char *note_labels(struct eval *ev, struct labels ls)
+{
+    struct buf b = { 0 };
+    labels_write_prometheus(&b, ls);
+    return arena_str_take(ev->a, &b).p;
+}
+
+void note_mixed_types(struct eval *ev, uint32_t at, struct str metric)
+{
+    note_warning(ev, at, "encountered a mix of histograms and floats%.*s", STR_ARG(note_metric(ev, metric)));
+}
+
+void note_mixed_schemas(struct eval *ev, uint32_t at, struct str metric)
+{
+    note_warning(ev, at, "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
+                 STR_ARG(note_metric(ev, metric)));
+}
+
+void note_bad_quantile(struct eval *ev, uint32_t at, double q)
+{
+    char text[NUM_F64_MAX];
+    if (!(q >= 0 && q <= 1))
+        note_warning(ev, at, "quantile value should be between 0 and 1, got %.*s", (int)num_format_f64(text, q), text);
 }

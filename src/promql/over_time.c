@@ -21,8 +21,7 @@ static bool mixed(struct range_call *c, const struct window *w)
 {
     if (!w->n || !w->hn)
         return false;
-    note_warning(c->ev, range_arg_at(c, 0), "encountered a mix of histograms and floats%.*s",
-                 STR_ARG(note_metric(c->ev, c->metric)));
+    note_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
     return true;
 }
 
@@ -35,8 +34,7 @@ static bool histogram_over(struct range_call *c, const struct window *w, bool av
     for (size_t i = 0; i < w->hn && !t.failed; i++)
         histogram_total_add(c->ev, &t, w->h[i], avg);
     if (t.failed) {
-        note_warning(c->ev, at, "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
-                     STR_ARG(note_metric(c->ev, c->metric)));
+        note_mixed_schemas(c->ev, at, c->metric);
         return true;
     }
     if (t.seen_reset && t.seen_no_reset)
@@ -235,12 +233,7 @@ static bool quantile_eval(struct range_call *c, const struct window *w, struct p
     double q = c->params[0][c->step];
     if (!floats_only(c, w, range_arg_at(c, 1)))
         return true;
-    if (isnan(q) || q < 0 || q > 1) {
-        struct buf b = { 0 };
-        note_warning(c->ev, range_arg_at(c, 0), "quantile value should be between 0 and 1, got %.*s",
-                     STR_ARG(note_number(&b, q)));
-        buf_deinit(&b);
-    }
+    note_bad_quantile(c->ev, range_arg_at(c, 0), q);
     double *v = range_scratch(c, w->n);
     if (!v)
         return false;
@@ -301,7 +294,7 @@ static bool transitions(struct range_call *c, const struct window *whole, bool r
                 count += float_histogram_is_reset(c->ev->a, h, p) ||
                          (use_starts && w->hst && start_time_reset(w->ht[k - 1], w->hst[k - 1], w->ht[k], w->hst[k]));
             else
-                count += !histogram_equals(h, p);
+                count += !float_histogram_eq(h, p);
         }
         prev = is_float ? CELL_FLOAT : CELL_HISTOGRAM;
         *(is_float ? &i : &k) += 1;

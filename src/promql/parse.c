@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/num.h"
+#include "model/duration.h"
 #include "promql/functions_int.h"
 #include "regex/effort.h"
 
@@ -16,37 +17,31 @@ static struct promql_node *parse_expr(struct parser *p, int min_level);
 
 /* ---- errors ---- */
 
-void parse_error_at(struct err *err, struct str text, uint32_t at, struct str message)
-{
-    uint32_t line = 1, column = 1;
-    if (text.n == 0) {
-        err_set(err, ERR_INVALID, "unknown position: parse error: %.*s", STR_ARG(message));
-        return;
-    }
-    for (uint32_t i = 0; i < at && i < text.n; i++) {
-        column++;
-        if (text.p[i] == '\n') {
-            line++;
-            column = 1;
-        }
-    }
-    err_set_at(err, ERR_INVALID, line, column, "%u:%u: parse error: %.*s", line, column, STR_ARG(message));
-}
-
-bool parse_fail(struct parser *p, uint32_t at, const char *fmt, ...)
+void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...)
 {
     if (p->failed)
-        return false;
+        return NULL;
     p->failed = true;
     va_list ap;
     va_start(ap, fmt);
-    struct str message = arena_vprintf(p->a, fmt, ap);
+    const char *message = arena_vprintf(p->a, fmt, ap).p;
     va_end(ap);
-    parse_error_at(p->err, p->e->text, at, message);
-    return false;
+
+    uint32_t line, column;
+    promql_position(p->e->text, at, &line, &column);
+    if (p->e->text.n == 0)
+        err_set(p->err, ERR_INVALID, "unknown position: parse error: %s", message);
+    else
+        err_set_at(p->err, ERR_INVALID, line, column, "%u:%u: parse error: %s", line, column, message);
+    return NULL;
 }
 
-bool parse_unexpected(struct parser *p, const char *context, const char *expected)
+void *parse_too_deep(struct parser *p, uint32_t at)
+{
+    return parse_fail(p, at, "expression is nested too deeply, more than %d levels", PROMQL_DEPTH_MAX);
+}
+
+void *parse_unexpected(struct parser *p, const char *context, const char *expected)
 {
     const struct token *t = parse_peek(p);
     if (t->kind == T_ERROR)
@@ -59,10 +54,8 @@ bool parse_unexpected(struct parser *p, const char *context, const char *expecte
 
 struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type, uint32_t start)
 {
-    if (++p->nodes > PROMQL_NODES_MAX) {
-        parse_fail(p, start, "expression has too many parts, more than %d", PROMQL_NODES_MAX);
-        return NULL;
-    }
+    if (++p->nodes > PROMQL_NODES_MAX)
+        return parse_fail(p, start, "expression has too many parts, more than %d", PROMQL_NODES_MAX);
     struct promql_node *n = ARENA_NEW(p->a, struct promql_node);
     n->kind = kind;
     n->type = type;
@@ -74,21 +67,18 @@ static uint32_t last_end(const struct parser *p)
 {
     return p->at > 0 ? p->tokens.v[p->at - 1].end : 0;
 }
-/* Closes a node over its child: depth, and the end of the text read so far. */
-static struct promql_node *close_node(struct parser *p, struct promql_node *n, const struct promql_node *child)
+struct promql_node *parse_close(struct parser *p, struct promql_node *n, const struct promql_node *child)
 {
     n->end = last_end(p);
     if (p->tokens.v[p->at].kind == T_EOF && n->end == 0)
         n->end = p->tokens.v[p->at].start;
     if (child && child->depth >= n->depth)
         n->depth = child->depth + 1;
-    if (n->depth > PROMQL_DEPTH_MAX) {
-        parse_fail(p, n->start, "expression is nested too deeply, more than %d levels", PROMQL_DEPTH_MAX);
-        return NULL;
-    }
+    if (n->depth > PROMQL_DEPTH_MAX)
+        return parse_too_deep(p, n->start);
     return n;
 }
-static bool take(struct parser *p, enum token_kind kind)
+bool parse_take(struct parser *p, enum token_kind kind)
 {
     if (parse_peek(p)->kind != kind)
         return false;
@@ -109,8 +99,7 @@ bool parse_number_text(struct str text, double *v)
     for (size_t k = 0; k < text.n; k++)
         if (text.p[k] != '_')
             buf_byte(&plain, text.p[k]);
-    bool range = false;
-    bool ok = num_parse_f64(buf_view(&plain), v, &range) && !range;
+    bool ok = num_parse_f64(buf_view(&plain), v, NULL);
     buf_deinit(&plain);
     return ok;
 }
@@ -124,61 +113,32 @@ struct promql_node *parse_number(struct parser *p, bool in_duration)
     if (t->kind == T_DURATION) {
         struct err err = { 0 };
         int64_t ms;
-        if (!parse_duration_text(t->text, &ms, &err)) {
-            parse_fail(p, t->start, "%s", err.text);
-            return NULL;
-        }
+        if (!duration_parse(t->text, &ms, &err))
+            return parse_fail(p, t->start, "%s", err.text);
         n->u.number.value = (double)ms / 1000;
         n->u.number.is_duration = true;
     } else if (!parse_number_text(t->text, &n->u.number.value)) {
         if (in_duration)
-            parse_fail(p, t->start, "error parsing number: \"%.*s\"", STR_ARG(t->text));
-        else
-            parse_fail(p, t->start, "error parsing number: strconv.ParseFloat: parsing \"%.*s\": %s", STR_ARG(t->text),
-                       isinf(n->u.number.value) ? "value out of range" : "invalid syntax");
-        return NULL;
+            return parse_fail(p, t->start, "error parsing number: \"%.*s\"", STR_ARG(t->text));
+        return parse_fail(p, t->start, "error parsing number: strconv.ParseFloat: parsing \"%.*s\": %s", STR_ARG(t->text),
+                          isinf(n->u.number.value) ? "value out of range" : "invalid syntax");
     }
-    return close_node(p, n, NULL);
+    return parse_close(p, n, NULL);
 }
 
 /* ---- labels and selectors ---- */
 
-struct list {
-    struct str *v;
-    size_t n, capacity;
-};
-static void list_add(struct parser *p, struct list *l, struct str s)
-{
-    if (l->n == l->capacity) {
-        size_t capacity = l->capacity ? l->capacity * 2 : 4;
-        struct str *v = arena_alloc_array(p->a, capacity, sizeof *v);
-        if (l->n)
-            memcpy(v, l->v, l->n * sizeof *v);
-        l->v = v;
-        l->capacity = capacity;
-    }
-    l->v[l->n++] = s;
-}
-
-static bool unquote(struct parser *p, const struct token *t, struct str *out)
-{
-    struct err err = { 0 };
-    if (promql_unquote(p->a, t->text, out, &err))
-        return true;
-    return parse_fail(p, t->start, "%s", err.text);
-}
-
 static bool parse_grouping(struct parser *p, struct str_list *out)
 {
-    struct list l = { .v = ARENA_NEW(p->a, struct str) };
-    if (!take(p, T_LPAREN))
+    struct str *v = ARENA_NEW(p->a, struct str);
+    size_t n = 0, capacity = 1;
+    if (!parse_take(p, T_LPAREN))
         return parse_unexpected(p, "grouping opts", "\"(\"");
-    while (!take(p, T_RPAREN)) {
+    while (!parse_take(p, T_RPAREN)) {
         const struct token *t = parse_peek(p);
         struct str name = t->text;
         if (t->kind == T_STRING) {
-            if (!unquote(p, t, &name))
-                return false;
+            name = promql_unquote(p->a, t->text);
             if (!label_name_is_utf8(name))
                 return parse_fail(p, t->start, "invalid label name for grouping: \"%.*s\"", STR_ARG(name));
         } else if (t->kind == T_METRIC_IDENTIFIER) {
@@ -187,11 +147,12 @@ static bool parse_grouping(struct parser *p, struct str_list *out)
             return parse_unexpected(p, "grouping opts", "label");
         }
         parse_next(p);
-        list_add(p, &l, name);
-        if (!take(p, T_COMMA) && parse_peek(p)->kind != T_RPAREN)
+        ARENA_RESERVE(p->a, v, capacity, n + 1);
+        v[n++] = name;
+        if (!parse_take(p, T_COMMA) && parse_peek(p)->kind != T_RPAREN)
             return parse_unexpected(p, "grouping opts", "\",\" or \")\"");
     }
-    *out = (struct str_list){ l.v, l.n };
+    *out = (struct str_list){ v, n };
     return true;
 }
 
@@ -199,16 +160,10 @@ struct matcher_list {
     struct matcher *v;
     size_t n, capacity;
 };
+
 static void matcher_add(struct parser *p, struct matcher_list *l, struct matcher m)
 {
-    if (l->n == l->capacity) {
-        size_t capacity = l->capacity ? l->capacity * 2 : 4;
-        struct matcher *v = arena_alloc_array(p->a, capacity, sizeof *v);
-        if (l->n)
-            memcpy(v, l->v, l->n * sizeof *v);
-        l->v = v;
-        l->capacity = capacity;
-    }
+    ARENA_RESERVE(p->a, l->v, l->capacity, l->n + 1);
     l->v[l->n++] = m;
 }
 
@@ -233,9 +188,9 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
     if (t->kind != T_IDENTIFIER && t->kind != T_STRING)
         return parse_unexpected(p, "label matching", "identifier or \"}\"");
     uint32_t at = t->start;
-    if (t->kind == T_STRING && !unquote(p, t, &m.name))
-        return false;
     bool quoted = t->kind == T_STRING;
+    if (quoted)
+        m.name = promql_unquote(p->a, t->text);
     parse_next(p);
     enum token_kind op = parse_peek(p)->kind;
     if (quoted && (op == T_COMMA || op == T_RBRACE)) {
@@ -258,7 +213,8 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
     t = parse_peek(p);
     if (t->kind != T_STRING)
         return parse_unexpected(p, "label matching", "string");
-    if (!unquote(p, t, &m.value) || !compile(p, &m, at))
+    m.value = promql_unquote(p->a, t->text);
+    if (!compile(p, &m, at))
         return false;
     parse_next(p);
     matcher_add(p, l, m);
@@ -268,12 +224,12 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
 /* After the name, if any. */
 static bool parse_braces(struct parser *p, struct matcher_list *l)
 {
-    if (!take(p, T_LBRACE))
+    if (!parse_take(p, T_LBRACE))
         return true;
-    while (!take(p, T_RBRACE)) {
+    while (!parse_take(p, T_RBRACE)) {
         if (!parse_matcher(p, l))
             return false;
-        if (!take(p, T_COMMA) && parse_peek(p)->kind != T_RBRACE)
+        if (!parse_take(p, T_COMMA) && parse_peek(p)->kind != T_RBRACE)
             return parse_unexpected(p, "label matching", "\",\" or \"}\"");
     }
     return true;
@@ -289,16 +245,14 @@ static struct promql_node *parse_selector(struct parser *p, const struct token *
     if (name) {
         n->u.selector.name = name->text;
         for (size_t i = 0; i < l.n; i++) {
-            if (str_eq(l.v[i].name, STR("__name__"))) {
-                parse_fail(p, n->start, "metric name must not be set twice: \"%.*s\" or \"%.*s\"", STR_ARG(name->text),
-                           STR_ARG(l.v[i].value));
-                return NULL;
-            }
+            if (str_eq(l.v[i].name, STR("__name__")))
+                return parse_fail(p, n->start, "metric name must not be set twice: \"%.*s\" or \"%.*s\"", STR_ARG(name->text),
+                                  STR_ARG(l.v[i].value));
         }
         matcher_add(p, &l, (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = name->text });
     }
     n->u.selector.matchers = (struct matchers){ l.v, l.n };
-    return close_node(p, n, NULL);
+    return parse_close(p, n, NULL);
 }
 
 /* ---- calls and aggregations ---- */
@@ -306,18 +260,13 @@ static struct promql_node *parse_selector(struct parser *p, const struct token *
 #define ARGS_MAX 1024
 struct args {
     struct promql_node **v;
-    size_t n;
+    size_t n, capacity;
     uint32_t depth;
 };
 /* Grows in the arena: calls nest up to PROMQL_DEPTH_MAX, and each has a frame on the stack. */
 static void add_arg(struct parser *p, struct args *out, struct promql_node *arg)
 {
-    if ((out->n & (out->n - 1)) == 0) { /* a power of two, or none: full */
-        struct promql_node **v = arena_alloc_array(p->a, out->n ? out->n * 2 : 1, sizeof(struct promql_node *));
-        if (out->n)
-            memcpy(v, out->v, out->n * sizeof(struct promql_node *));
-        out->v = v;
-    }
+    ARENA_RESERVE(p->a, out->v, out->capacity, out->n + 1);
     out->v[out->n++] = arg;
     out->depth = arg->depth > out->depth ? arg->depth : out->depth;
 }
@@ -325,9 +274,9 @@ static void add_arg(struct parser *p, struct args *out, struct promql_node *arg)
 static bool parse_args(struct parser *p, struct args *out)
 {
     *out = (struct args){ .v = NULL };
-    if (!take(p, T_LPAREN))
+    if (!parse_take(p, T_LPAREN))
         return parse_unexpected(p, NULL, NULL);
-    if (!take(p, T_RPAREN)) {
+    if (!parse_take(p, T_RPAREN)) {
         for (;;) {
             if (out->n == ARGS_MAX)
                 return parse_fail(p, parse_peek(p)->start, "more than %d arguments", ARGS_MAX);
@@ -335,7 +284,7 @@ static bool parse_args(struct parser *p, struct args *out)
             if (!arg)
                 return false;
             add_arg(p, out, arg);
-            if (take(p, T_RPAREN))
+            if (parse_take(p, T_RPAREN))
                 break;
             if (parse_peek(p)->kind != T_COMMA)
                 return parse_unexpected(p, NULL, NULL);
@@ -354,80 +303,53 @@ static struct promql_node *parse_call(struct parser *p, const struct token *name
     if (!n || !parse_args(p, &args))
         return NULL;
     const struct promql_function *fn = promql_function_find(name->text);
-    if (!fn) {
-        struct str word = name->text;
-        parse_fail(p, name->start, "unknown function with name \"%.*s\"", STR_ARG(word));
-        return NULL;
-    }
-    if (fn->experimental && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS)) {
-        parse_fail(p, name->start, "function \"%s\" is not enabled", fn->name);
-        return NULL;
-    }
+    if (!fn)
+        return parse_fail(p, name->start, "unknown function with name \"%.*s\"", STR_ARG(name->text));
+    if (fn->experimental && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))
+        return parse_fail(p, name->start, "function \"%s\" is not enabled", fn->name);
     n->type = fn->returns;
     n->u.call.fn = fn;
     n->u.call.args = args.v;
     n->u.call.args_count = args.n;
     n->depth = args.depth + 1;
-    return close_node(p, n, NULL);
+    return parse_close(p, n, NULL);
 }
 
-static bool aggregation_takes_param(enum promql_aggregation op)
+/* by (...) or without (...), if one follows. */
+static bool parse_by(struct parser *p, struct promql_node *n)
 {
-    return op == AGG_TOPK || op == AGG_BOTTOMK || op == AGG_COUNT_VALUES || op == AGG_QUANTILE || op == AGG_LIMITK ||
-           op == AGG_LIMIT_RATIO;
+    n->u.aggregate.without = parse_take(p, T_WITHOUT);
+    return !(n->u.aggregate.without || parse_take(p, T_BY)) || parse_grouping(p, &n->u.aggregate.grouping);
 }
 
 static struct promql_node *parse_aggregation(struct parser *p, const struct token *name)
 {
     struct promql_node *n = parse_node(p, NODE_AGGREGATE, PROMQL_VECTOR, name->start);
-    if (!n)
-        return NULL;
-    bool grouped = false;
-    enum token_kind k = parse_peek(p)->kind;
-    if (k == T_BY || k == T_WITHOUT) {
-        parse_next(p);
-        grouped = true;
-        n->u.aggregate.without = k == T_WITHOUT;
-        if (!parse_grouping(p, &n->u.aggregate.grouping))
-            return NULL;
-    }
     struct args args;
-    if (parse_peek(p)->kind != T_LPAREN) {
-        parse_unexpected(p, "aggregation", NULL);
+    if (!n || !parse_by(p, n))
         return NULL;
-    }
-    if (!parse_args(p, &args))
+    if (parse_peek(p)->kind != T_LPAREN)
+        return parse_unexpected(p, "aggregation", NULL);
+    bool grouped = n->u.aggregate.grouping.v != NULL;
+    if (!parse_args(p, &args) || (!grouped && !parse_by(p, n)))
         return NULL;
-    k = parse_peek(p)->kind;
-    if (!grouped && (k == T_BY || k == T_WITHOUT)) {
-        parse_next(p);
-        n->u.aggregate.without = k == T_WITHOUT;
-        if (!parse_grouping(p, &n->u.aggregate.grouping))
-            return NULL;
-    }
-    n->u.aggregate.op = (enum promql_aggregation)((int)name->kind - (int)T_SUM);
+
+    enum promql_aggregation op = (enum promql_aggregation)((int)name->kind - (int)T_SUM);
+    n->u.aggregate.op = op;
     n->depth = args.depth + 1;
-    n->end = last_end(p);
-    if (args.n == 0) {
-        parse_fail(p, n->start, "no arguments for aggregate expression provided");
-        return NULL;
-    }
-    size_t want = aggregation_takes_param(n->u.aggregate.op) ? 2 : 1;
-    if ((n->u.aggregate.op == AGG_LIMITK || n->u.aggregate.op == AGG_LIMIT_RATIO) &&
-        !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS)) {
-        parse_fail(p, n->start,
-                   "%.*s() is experimental and must be enabled with --enable-feature=promql-experimental-functions",
-                   STR_ARG(promql_aggregation_text(n->u.aggregate.op)));
-        return NULL;
-    }
-    if (args.n != want) {
-        parse_fail(p, n->start, "wrong number of arguments for aggregate expression provided, expected %zu, got %zu", want,
-                   args.n);
-        return NULL;
-    }
+    if (args.n == 0)
+        return parse_fail(p, n->start, "no arguments for aggregate expression provided");
+    size_t want = promql_aggregation_selects(op) || op == AGG_COUNT_VALUES || op == AGG_QUANTILE ? 2 : 1;
+    if ((op == AGG_LIMITK || op == AGG_LIMIT_RATIO) && !(p->e->features & PROMQL_EXPERIMENTAL_FUNCTIONS))
+        return parse_fail(p, n->start,
+                          "%.*s() is experimental and must be enabled with --enable-feature=promql-experimental-functions",
+                          STR_ARG(promql_aggregation_text(op)));
+    if (args.n != want)
+        return parse_fail(p, n->start, "wrong number of arguments for aggregate expression provided, expected %zu, got %zu", want,
+                          args.n);
     n->u.aggregate.expr = args.v[args.n - 1];
     n->u.aggregate.param = want == 2 ? args.v[0] : NULL;
-    return close_node(p, n, NULL);
+    return parse_close(p, n, NULL);
 }
 
 /* ---- what follows an expression ---- */
@@ -464,31 +386,33 @@ static bool parse_offset(struct parser *p, struct promql_node *n)
     return true;
 }
 
+/* A number or a duration, with a sign or without. */
+static bool parse_signed(struct parser *p, const char *context, const char *expected, double *v)
+{
+    bool minus = !parse_take(p, T_ADD) && parse_take(p, T_SUB);
+    if (parse_peek(p)->kind != T_NUMBER && parse_peek(p)->kind != T_DURATION)
+        return parse_unexpected(p, context, expected);
+    const struct promql_node *n = parse_number(p, false);
+    if (n)
+        *v = (minus ? -1 : 1) * n->u.number.value;
+    return n != NULL;
+}
+
 static bool parse_at(struct parser *p, struct promql_node *n)
 {
     parse_next(p);
     enum promql_at at = AT_TIME;
-    double sign = 1, v = 0;
+    double v = 0;
     const struct token *t = parse_peek(p);
     if (t->kind == T_START || t->kind == T_END) {
         at = t->kind == T_START ? AT_START : AT_END;
         parse_next(p);
-        if (!take(p, T_LPAREN) || !take(p, T_RPAREN))
+        if (!parse_take(p, T_LPAREN) || !parse_take(p, T_RPAREN))
             return parse_unexpected(p, "@", "timestamp");
-    } else {
-        if (t->kind == T_ADD || t->kind == T_SUB) {
-            sign = t->kind == T_SUB ? -1 : 1;
-            parse_next(p);
-        }
-        t = parse_peek(p);
-        if (t->kind != T_NUMBER && t->kind != T_DURATION)
-            return parse_unexpected(p, "@", "timestamp");
-        struct promql_node *number = parse_number(p, false);
-        if (!number)
-            return false;
-        v = sign * number->u.number.value;
-        if (!(fabs(v) < 9.2233720368547758e15))
-            return parse_fail(p, n->start, "timestamp out of bounds for @ modifier: %f", v);
+    } else if (!parse_signed(p, "@", "timestamp", &v)) {
+        return false;
+    } else if (!(fabs(v) < 9.2233720368547758e15)) {
+        return parse_fail(p, n->start, "timestamp out of bounds for @ modifier: %f", v);
     }
     struct promql_place *place = place_of(n);
     if (!place)
@@ -532,7 +456,7 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *n)
     bool subquery = false, has_step = false;
     if (!parse_duration(p, false, &range) || !positive(p, &range, at))
         return NULL;
-    if (take(p, T_COLON)) {
+    if (parse_take(p, T_COLON)) {
         subquery = true;
         at = parse_peek(p)->start;
         if (parse_peek(p)->kind != T_RBRACKET) {
@@ -541,10 +465,8 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *n)
                 return NULL;
         }
     }
-    if (!take(p, T_RBRACKET)) {
-        parse_unexpected(p, subquery ? "subquery selector" : "subquery or range", subquery ? "\"]\"" : "\":\" or \"]\"");
-        return NULL;
-    }
+    if (!parse_take(p, T_RBRACKET))
+        return parse_unexpected(p, subquery ? "subquery selector" : "subquery or range", subquery ? "\"]\"" : "\":\" or \"]\"");
     struct promql_node *out = parse_node(p, subquery ? NODE_SUBQUERY : NODE_MATRIX, PROMQL_MATRIX, n->start);
     if (!out)
         return NULL;
@@ -553,23 +475,17 @@ static struct promql_node *parse_range(struct parser *p, struct promql_node *n)
         out->u.subquery.range = range;
         out->u.subquery.step = step;
         out->u.subquery.has_step = has_step;
-        return close_node(p, out, n);
+        return parse_close(p, out, n);
     }
-    if (n->kind != NODE_SELECTOR) {
-        parse_fail(p, bracket, "ranges only allowed for vector selectors");
-        return NULL;
-    }
-    if (offset_is_set(&n->u.selector.place)) {
-        parse_fail(p, bracket, "no offset modifiers allowed before range");
-        return NULL;
-    }
-    if (n->u.selector.place.at != AT_NONE) {
-        parse_fail(p, bracket, "no @ modifiers allowed before range");
-        return NULL;
-    }
+    if (n->kind != NODE_SELECTOR)
+        return parse_fail(p, bracket, "ranges only allowed for vector selectors");
+    if (offset_is_set(&n->u.selector.place))
+        return parse_fail(p, bracket, "no offset modifiers allowed before range");
+    if (n->u.selector.place.at != AT_NONE)
+        return parse_fail(p, bracket, "no @ modifiers allowed before range");
     out->u.matrix.selector = n;
     out->u.matrix.range = range;
-    return close_node(p, out, n);
+    return parse_close(p, out, n);
 }
 
 static struct promql_node *parse_postfix(struct parser *p, struct promql_node *n)
@@ -617,13 +533,11 @@ static struct promql_node *parse_paren(struct parser *p)
     struct promql_node *inner = n ? parse_expr(p, 0) : NULL;
     if (!inner)
         return NULL;
-    if (!take(p, T_RPAREN)) {
-        parse_unexpected(p, NULL, NULL);
-        return NULL;
-    }
+    if (!parse_take(p, T_RPAREN))
+        return parse_unexpected(p, NULL, NULL);
     n->type = inner->type;
     n->u.paren.expr = inner;
-    return close_node(p, n, inner);
+    return parse_close(p, n, inner);
 }
 
 #define UNARY_LEVEL 5
@@ -646,45 +560,35 @@ static struct promql_node *parse_unary(struct parser *p)
         return NULL;
     n->u.unary.minus = minus;
     n->u.unary.expr = inner;
-    return close_node(p, n, inner);
+    return parse_close(p, n, inner);
 }
 
 static struct promql_node *parse_string(struct parser *p)
 {
     const struct token *t = parse_next(p);
     struct promql_node *n = parse_node(p, NODE_STRING, PROMQL_STRING, t->start);
-    if (!n || !unquote(p, t, &n->u.string.value))
+    if (!n)
         return NULL;
-    return close_node(p, n, NULL);
+    n->u.string.value = promql_unquote(p->a, t->text);
+    return parse_close(p, n, NULL);
 }
 
 static struct promql_node *parse_primary(struct parser *p)
 {
     const struct token *t = parse_peek(p);
-    struct promql_node *n = NULL;
     if (t->kind == T_ADD || t->kind == T_SUB)
-        n = parse_unary(p);
-    else if (t->kind == T_LPAREN)
-        n = parse_postfix(p, parse_paren(p));
-    else if (t->kind == T_NUMBER || t->kind == T_DURATION)
-        n = parse_postfix(p, parse_number(p, false));
-    else if (t->kind == T_STRING)
-        n = parse_postfix(p, parse_string(p));
-    else if (t->kind == T_LBRACE)
-        n = parse_postfix(p, parse_selector(p, NULL));
-    else if (usable_as_metric(t->kind))
-        n = parse_postfix(p, parse_name(p));
-    else
-        parse_unexpected(p, NULL, NULL);
-    return n;
+        return parse_unary(p);
+    if (t->kind == T_LPAREN)
+        return parse_postfix(p, parse_paren(p));
+    if (t->kind == T_NUMBER || t->kind == T_DURATION)
+        return parse_postfix(p, parse_number(p, false));
+    if (t->kind == T_STRING)
+        return parse_postfix(p, parse_string(p));
+    if (t->kind == T_LBRACE)
+        return parse_postfix(p, parse_selector(p, NULL));
+    return usable_as_metric(t->kind) ? parse_postfix(p, parse_name(p)) : parse_unexpected(p, NULL, NULL);
 }
 
-struct binary_row {
-    enum token_kind token;
-    enum promql_op op;
-    int level;
-    bool right;
-};
 static const struct binary_row binary_rows[] = {
     { T_OR, OP_OR, 1, false },   { T_AND, OP_AND, 2, false }, { T_UNLESS, OP_UNLESS, 2, false },
     { T_EQLC, OP_EQ, 3, false }, { T_NEQ, OP_NE, 3, false },  { T_GTR, OP_GT, 3, false },
@@ -694,7 +598,8 @@ static const struct binary_row binary_rows[] = {
     { T_DIV, OP_DIV, 5, false }, { T_MOD, OP_MOD, 5, false }, { T_ATAN2, OP_ATAN2, 5, false },
     { T_POW, OP_POW, 6, true },
 };
-static const struct binary_row *binary_row(enum token_kind k)
+
+const struct binary_row *parse_binary_row(enum token_kind k)
 {
     for (size_t i = 0; i < ARRAY_LEN(binary_rows); i++)
         if (binary_rows[i].token == k)
@@ -706,27 +611,14 @@ static const struct binary_row *binary_row(enum token_kind k)
 static bool parse_fill(struct parser *p, double *v)
 {
     parse_next(p);
-    if (!take(p, T_LPAREN))
+    if (!parse_take(p, T_LPAREN))
         return parse_unexpected(p, "fill value", "\"(\"");
-    enum token_kind k = parse_peek(p)->kind;
-    double sign = k == T_SUB ? -1 : 1;
-    if (k == T_ADD || k == T_SUB)
-        parse_next(p);
-    k = parse_peek(p)->kind;
-    if (k != T_NUMBER && k != T_DURATION)
-        return parse_unexpected(p, "fill value", "number");
-    struct promql_node *n = parse_number(p, false);
-    if (!n)
-        return false;
-    *v = sign * n->u.number.value;
-    return take(p, T_RPAREN) || parse_unexpected(p, "fill value", "\")\"");
+    return parse_signed(p, "fill value", "number", v) && (parse_take(p, T_RPAREN) || parse_unexpected(p, "fill value", "\")\""));
 }
 
 static bool parse_fills(struct parser *p, struct promql_matching *m)
 {
     enum token_kind k = parse_peek(p)->kind;
-    if (k != T_FILL && k != T_FILL_LEFT && k != T_FILL_RIGHT)
-        return true;
     if (k == T_FILL) {
         if (!parse_fill(p, &m->fill_left_value))
             return false;
@@ -753,7 +645,7 @@ static bool parse_fills(struct parser *p, struct promql_matching *m)
 static bool parse_modifiers(struct parser *p, struct promql_node *n)
 {
     struct promql_matching *m = &n->u.binary.matching;
-    if (take(p, T_BOOL)) {
+    if (parse_take(p, T_BOOL)) {
         n->u.binary.return_bool = true;
         if (!promql_op_is_comparison(n->u.binary.op))
             return parse_fail(p, n->u.binary.op_at, "bool modifier can only be used on comparison operators");
@@ -794,23 +686,19 @@ static struct promql_node *parse_binary(struct parser *p, struct promql_node *l,
         return NULL;
     n->u.binary.r = r;
     const struct promql_matching *m = &n->u.binary.matching;
-    if ((m->fill_left || m->fill_right) && !(p->e->features & PROMQL_FILL_MODIFIERS)) {
-        (void)parse_fail(p, n->start, "binop fill modifiers are experimental and not enabled");
-        return NULL;
-    }
+    if ((m->fill_left || m->fill_right) && !(p->e->features & PROMQL_FILL_MODIFIERS))
+        return parse_fail(p, n->start, "binop fill modifiers are experimental and not enabled");
     n->type = l->type == PROMQL_SCALAR && r->type == PROMQL_SCALAR ? PROMQL_SCALAR : PROMQL_VECTOR;
-    return close_node(p, n, l) ? close_node(p, n, r) : NULL;
+    return parse_close(p, n, l) ? parse_close(p, n, r) : NULL;
 }
 
 static struct promql_node *parse_expr(struct parser *p, int min_level)
 {
-    if (++p->depth > PROMQL_DEPTH_MAX) {
-        parse_fail(p, parse_peek(p)->start, "expression is nested too deeply, more than %d levels", PROMQL_DEPTH_MAX);
-        return NULL;
-    }
+    if (++p->depth > PROMQL_DEPTH_MAX)
+        return parse_too_deep(p, parse_peek(p)->start);
     struct promql_node *n = parse_primary(p);
     while (n) {
-        const struct binary_row *row = binary_row(parse_peek(p)->kind);
+        const struct binary_row *row = parse_binary_row(parse_peek(p)->kind);
         if (!row || row->level < min_level)
             break;
         n = parse_binary(p, n, row);
@@ -892,10 +780,8 @@ bool promql_parse_selector(struct arena *a, struct str text, struct matchers *ou
     } else {
         parse_unexpected(&p, NULL, NULL);
     }
-    if (n && parse_peek(&p)->kind != T_EOF) {
-        parse_unexpected(&p, NULL, NULL);
-        n = NULL;
-    }
+    if (n && parse_peek(&p)->kind != T_EOF)
+        n = parse_unexpected(&p, NULL, NULL);
     if (n) {
         const struct matchers *ms = &n->u.selector.matchers;
         out->v = arena_alloc_array(a, ms->n, sizeof *out->v);

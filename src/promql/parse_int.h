@@ -25,10 +25,8 @@ struct parser {
     struct err *err;
 };
 
-/* The first error counts; always returns false. */
-bool parse_fail(struct parser *p, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
-/* ERR_INVALID "LINE:COL: parse error: <message>". */
-void parse_error_at(struct err *err, struct str text, uint32_t at, struct str message);
+/* The first error counts; always returns NULL, which is false as well. */
+void *parse_fail(struct parser *p, uint32_t at, const char *fmt, ...) PRINTF_LIKE(3, 4);
 struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type, uint32_t start);
 /* Types and arguments of the whole tree, upstream's checkAST. */
 MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
@@ -36,10 +34,20 @@ MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
 MUST_CHECK bool parse_duration(struct parser *p, bool offset, struct promql_duration *out);
 MUST_CHECK bool parse_number_text(struct str text, double *v);
 struct promql_node *parse_number(struct parser *p, bool in_duration); /* the next token; upstream's words differ within durations */
-/* A duration literal; ERR_INVALID. */
-MUST_CHECK bool parse_duration_text(struct str text, int64_t *ms, struct err *err);
-/* seconds -> ms as upstream converts literals. False: out of range. */
-MUST_CHECK bool duration_from_seconds(double s, int64_t *ms);
+/* Takes the next token if it is of this kind. */
+bool parse_take(struct parser *p, enum token_kind kind);
+/* Ends a node with the text read so far, one deeper than its child (may be NULL). NULL: too deep. */
+struct promql_node *parse_close(struct parser *p, struct promql_node *n, const struct promql_node *child);
+void *parse_too_deep(struct parser *p, uint32_t at);
+
+struct binary_row {
+    enum token_kind token;
+    enum promql_op op;
+    int level;
+    bool right;
+};
+
+const struct binary_row *parse_binary_row(enum token_kind k); /* NULL: it is no binary operator */
 
 static inline const struct token *parse_peek(const struct parser *p)
 {
@@ -53,6 +61,6 @@ static inline const struct token *parse_next(struct parser *p)
     return t;
 }
 /* `unexpected X[ in context][, expected what]`; a lexer's error goes first. */
-bool parse_unexpected(struct parser *p, const char *context, const char *expected);
+void *parse_unexpected(struct parser *p, const char *context, const char *expected);
 
 #endif

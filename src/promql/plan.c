@@ -75,24 +75,16 @@ static bool call_is(const struct promql_node *n, const char *name)
 
 enum stats_mode { STATS_UNDECIDED, STATS_ON, STATS_OFF };
 
-static enum stats_mode stats_below(const struct promql_node *n, enum stats_mode mode)
-{
-    if (mode == STATS_OFF)
-        return mode;
-    if (n->kind == NODE_SUBQUERY || call_is(n, "histogram_quantile") || call_is(n, "histogram_quantiles") ||
-        call_is(n, "histogram_fraction") ||
-        (n->kind == NODE_BINARY && (n->u.binary.op == OP_TRIM_UPPER || n->u.binary.op == OP_TRIM_LOWER)))
-        return STATS_OFF;
-    if (call_is(n, "histogram_count") || call_is(n, "histogram_sum") || call_is(n, "histogram_avg"))
-        return STATS_ON;
-    return mode;
-}
 /* Walking up from a selector the innermost of them decides; a subquery above anywhere before that switches off. So going
  * down the last one wins, except that nothing below a subquery is decided by what stands above it. */
 static enum stats_mode stats_descend(const struct promql_node *n, enum stats_mode mode)
 {
-    enum stats_mode own = stats_below(n, STATS_UNDECIDED);
-    return own == STATS_UNDECIDED ? mode : own;
+    if (n->kind == NODE_SUBQUERY || call_is(n, "histogram_quantile") || call_is(n, "histogram_quantiles") ||
+        call_is(n, "histogram_fraction") || (n->kind == NODE_BINARY && promql_op_is_trim(n->u.binary.op)))
+        return STATS_OFF;
+    if (call_is(n, "histogram_count") || call_is(n, "histogram_sum") || call_is(n, "histogram_avg"))
+        return STATS_ON;
+    return mode;
 }
 
 /* What the nodes above say of those below. */
@@ -187,36 +179,20 @@ static bool pinned(const struct promql_node *n)
 
 static bool mark(struct promql_node *n)
 {
+    if (n->kind == NODE_NUMBER || n->kind == NODE_STRING)
+        return true;
+    if (n->kind == NODE_SELECTOR || n->kind == NODE_MATRIX)
+        return n->invariant = pinned(n);
+
     bool is = true;
-    switch (n->kind) {
-    case NODE_NUMBER:
-    case NODE_STRING:
-    case NODE_DURATION: return true;
-    case NODE_SELECTOR:
-    case NODE_MATRIX: is = pinned(n); break;
-    case NODE_SUBQUERY:
-        mark(n->u.subquery.expr);
+    for (size_t i = 0; promql_child(n, i); i++) {
+        bool child = mark(promql_child(n, i));
+        is = child && (is || n->kind == NODE_AGGREGATE); /* whose parameter does not count */
+    }
+    if (n->kind == NODE_SUBQUERY)
         is = n->u.subquery.place.at == AT_TIME;
-        break;
-    case NODE_PAREN: is = mark(n->u.paren.expr); break;
-    case NODE_UNARY: is = mark(n->u.unary.expr); break;
-    case NODE_BINARY: {
-        bool l = mark(n->u.binary.l), r = mark(n->u.binary.r);
-        is = l && r;
-        break;
-    }
-    case NODE_CALL:
-        for (size_t i = 0; i < n->u.call.args_count; i++)
-            is &= mark(n->u.call.args[i]);
-        if (n->u.call.fn->at_unsafe)
-            is = call_is(n, "timestamp") && pinned(promql_unparen(n->u.call.args[0]));
-        break;
-    case NODE_AGGREGATE:
-        if (n->u.aggregate.param)
-            mark(n->u.aggregate.param);
-        is = mark(n->u.aggregate.expr);
-        break;
-    }
+    if (n->kind == NODE_CALL && n->u.call.fn->at_unsafe)
+        is = call_is(n, "timestamp") && pinned(promql_unparen(n->u.call.args[0]));
     n->invariant = is;
     return is;
 }
@@ -254,40 +230,20 @@ static struct cached *share_entry(struct sharing *s, const struct promql_node *n
     return c;
 }
 
-/* The children that are evaluated over the same frame. */
-static size_t same_frame_children(struct promql_node *n, struct promql_node **first, struct promql_node ***rest)
+/* The operands that are evaluated over the same frame, as promql_child() gives them. */
+static struct promql_node *same_frame_child(const struct promql_node *n, size_t i)
 {
-    *rest = NULL;
-    switch (n->kind) {
-    case NODE_PAREN: *first = n->u.paren.expr; return 1;
-    case NODE_UNARY: *first = n->u.unary.expr; return 1;
-    case NODE_BINARY:
-        *rest = &n->u.binary.l;
-        return 2;
-    case NODE_CALL:
-        *rest = n->u.call.args;
-        return n->u.call.args_count;
-    case NODE_AGGREGATE:
-        *first = n->u.aggregate.expr;
-        return 1;
-    case NODE_NUMBER:
-    case NODE_STRING:
-    case NODE_DURATION:
-    case NODE_SELECTOR:
-    case NODE_MATRIX:
-    case NODE_SUBQUERY: break;
-    }
-    return 0;
+    if (n->kind == NODE_MATRIX || n->kind == NODE_SUBQUERY)
+        return NULL;
+    return promql_child(n, i + (n->kind == NODE_AGGREGATE && n->u.aggregate.param));
 }
 
 static void share_count(struct sharing *s, struct promql_node *n)
 {
     if (may_share(n))
         share_entry(s, n)->uses++;
-    struct promql_node *one = NULL, **rest = NULL;
-    size_t count = same_frame_children(n, &one, &rest);
-    for (size_t i = 0; i < count; i++)
-        share_count(s, rest ? rest[i] : one);
+    for (size_t i = 0; same_frame_child(n, i); i++)
+        share_count(s, same_frame_child(n, i));
 }
 
 static void share_mark(struct sharing *s, struct promql_node *n, int uses)
@@ -299,10 +255,8 @@ static void share_mark(struct sharing *s, struct promql_node *n, int uses)
             uses = c->uses;
         }
     }
-    struct promql_node *one = NULL, **rest = NULL;
-    size_t count = same_frame_children(n, &one, &rest);
-    for (size_t i = 0; i < count; i++)
-        share_mark(s, rest ? rest[i] : one, uses);
+    for (size_t i = 0; same_frame_child(n, i); i++)
+        share_mark(s, same_frame_child(n, i), uses);
 }
 
 static bool count_selectors(void *arg, const struct promql_node *n)
@@ -351,7 +305,6 @@ struct bounds {
 
 static void bounds_of(struct eval *ev, const struct promql_node *n, const struct frame *f, struct bounds *b)
 {
-    struct promql_node *one = NULL, **rest;
     if (n->kind == NODE_SUBQUERY) {
         struct frame sub;
         subquery_frame(ev, f, n, &sub);
@@ -375,11 +328,8 @@ static void bounds_of(struct eval *ev, const struct promql_node *n, const struct
         b->any = true;
         return;
     }
-    if (n->kind == NODE_AGGREGATE && n->u.aggregate.param)
-        bounds_of(ev, n->u.aggregate.param, f, b);
-    size_t count = same_frame_children((struct promql_node *)(uintptr_t)n, &one, &rest);
-    for (size_t i = 0; i < count; i++)
-        bounds_of(ev, rest ? rest[i] : one, f, b);
+    for (size_t i = 0; promql_child(n, i); i++)
+        bounds_of(ev, promql_child(n, i), f, b);
 }
 
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint, int64_t *maxt)

@@ -11,8 +11,6 @@
 
 #define LINE_MAX_CHARS 100
 
-static void print_node(struct buf *out, const struct promql_node *n);
-
 static void print_label(struct buf *out, struct str name)
 {
     if (label_name_is_classic(name))
@@ -27,16 +25,10 @@ static void print_labels(struct buf *out, const struct str_list *l)
         print_label(out, l->v[i]);
     }
 }
-static void print_ms(struct buf *out, int64_t ms)
-{
-    if (ms < 0)
-        buf_byte(out, '-');
-    duration_write(out, ms < 0 ? -ms : ms);
-}
 static void print_number(struct buf *out, const struct promql_node *n)
 {
     if (n->u.number.is_duration)
-        print_ms(out, (int64_t)llround(n->u.number.value * 1000));
+        duration_write(out, (int64_t)llround(n->u.number.value * 1000));
     else
         num_write_f64(out, n->u.number.value, 'f', -1);
 }
@@ -83,7 +75,7 @@ static void print_duration(struct buf *out, const struct promql_duration *d)
     if (d->expr)
         print_dur(out, d->expr);
     else
-        print_ms(out, d->ms);
+        duration_write(out, d->ms);
 }
 
 static void print_place(struct buf *out, const struct promql_place *p, bool extended_first)
@@ -141,6 +133,13 @@ static void print_bare_selector(struct buf *out, const struct promql_selector *s
     buf_deinit(&all);
 }
 
+static void print_fill(struct buf *out, const char *opening, double v)
+{
+    buf_c(out, opening);
+    num_write_f64(out, v, 'f', -1);
+    buf_byte(out, ')');
+}
+
 static void print_matching(struct buf *out, const struct promql_node *n)
 {
     const struct promql_matching *m = &n->u.binary.matching;
@@ -158,25 +157,22 @@ static void print_matching(struct buf *out, const struct promql_node *n)
         buf_byte(out, ')');
     }
     if (m->fill_left && m->fill_right && f64_bits(m->fill_left_value) == f64_bits(m->fill_right_value)) {
-        buf_c(out, " fill (");
-        num_write_f64(out, m->fill_left_value, 'f', -1);
-        buf_byte(out, ')');
+        print_fill(out, " fill (", m->fill_left_value);
         return;
     }
-    if (m->fill_left) {
-        buf_c(out, " fill_left (");
-        num_write_f64(out, m->fill_left_value, 'f', -1);
-        buf_byte(out, ')');
-    }
-    if (m->fill_right) {
-        buf_c(out, " fill_right (");
-        num_write_f64(out, m->fill_right_value, 'f', -1);
-        buf_byte(out, ')');
-    }
+    if (m->fill_left)
+        print_fill(out, " fill_left (", m->fill_left_value);
+    if (m->fill_right)
+        print_fill(out, " fill_right (", m->fill_right_value);
 }
 
-static void print_aggregate_head(struct buf *out, const struct promql_node *n)
+/* What stands before the parentheses of a call or an aggregation; of parentheses alone, nothing. */
+static void print_head(struct buf *out, const struct promql_node *n)
 {
+    if (n->kind == NODE_CALL)
+        buf_c(out, n->u.call.fn->name);
+    if (n->kind != NODE_AGGREGATE)
+        return;
     buf_str(out, promql_aggregation_text(n->u.aggregate.op));
     if (n->u.aggregate.without || n->u.aggregate.grouping.n) {
         buf_c(out, n->u.aggregate.without ? " without (" : " by (");
@@ -196,7 +192,7 @@ static void print_subquery_tail(struct buf *out, const struct promql_node *n)
     print_place(out, &n->u.subquery.place, true);
 }
 
-static void print_node(struct buf *out, const struct promql_node *n)
+void promql_print(struct buf *out, const struct promql_node *n)
 {
     switch (n->kind) {
     case NODE_NUMBER: print_number(out, n); break;
@@ -214,51 +210,33 @@ static void print_node(struct buf *out, const struct promql_node *n)
         print_place(out, &n->u.matrix.selector->u.selector.place, true);
         break;
     case NODE_SUBQUERY:
-        print_node(out, n->u.subquery.expr);
+        promql_print(out, n->u.subquery.expr);
         print_subquery_tail(out, n);
-        break;
-    case NODE_PAREN:
-        buf_byte(out, '(');
-        print_node(out, n->u.paren.expr);
-        buf_byte(out, ')');
         break;
     case NODE_UNARY:
         buf_byte(out, n->u.unary.minus ? '-' : '+');
-        print_node(out, n->u.unary.expr);
+        promql_print(out, n->u.unary.expr);
         break;
     case NODE_BINARY:
-        print_node(out, n->u.binary.l);
+        promql_print(out, n->u.binary.l);
         buf_byte(out, ' ');
         buf_str(out, promql_op_text(n->u.binary.op));
         print_matching(out, n);
         buf_byte(out, ' ');
-        print_node(out, n->u.binary.r);
+        promql_print(out, n->u.binary.r);
         break;
+    case NODE_PAREN:
     case NODE_CALL:
-        buf_c(out, n->u.call.fn->name);
-        buf_byte(out, '(');
-        for (size_t i = 0; i < n->u.call.args_count; i++) {
-            buf_c(out, i ? ", " : "");
-            print_node(out, n->u.call.args[i]);
-        }
-        buf_byte(out, ')');
-        break;
     case NODE_AGGREGATE:
-        print_aggregate_head(out, n);
+        print_head(out, n);
         buf_byte(out, '(');
-        if (n->u.aggregate.param) {
-            print_node(out, n->u.aggregate.param);
-            buf_c(out, ", ");
+        for (size_t i = 0; promql_child(n, i); i++) {
+            buf_c(out, i ? ", " : "");
+            promql_print(out, promql_child(n, i));
         }
-        print_node(out, n->u.aggregate.expr);
         buf_byte(out, ')');
         break;
     }
-}
-
-void promql_print(struct buf *out, const struct promql_node *n)
-{
-    print_node(out, n);
 }
 
 /* ---- pretty ---- */
@@ -271,21 +249,13 @@ static void indent(struct buf *out, int level)
 static bool fits(const struct promql_node *n)
 {
     struct buf b = { 0 };
-    print_node(&b, n);
+    promql_print(&b, n);
     bool short_enough = b.n <= LINE_MAX_CHARS;
     buf_deinit(&b);
     return short_enough;
 }
 
 static void pretty(struct buf *out, const struct promql_node *n, int level);
-
-static void pretty_list(struct buf *out, struct promql_node *const *v, size_t n, int level)
-{
-    for (size_t i = 0; i < n; i++) {
-        buf_c(out, i ? ",\n" : "");
-        pretty(out, v[i], level);
-    }
-}
 
 static void pretty_long(struct buf *out, const struct promql_node *n, int level)
 {
@@ -299,30 +269,16 @@ static void pretty_long(struct buf *out, const struct promql_node *n, int level)
         buf_byte(out, '\n');
         pretty(out, n->u.binary.r, level + 1);
         break;
-    case NODE_CALL:
-        indent(out, level);
-        buf_c(out, n->u.call.fn->name);
-        buf_c(out, "(\n");
-        pretty_list(out, n->u.call.args, n->u.call.args_count, level + 1);
-        buf_byte(out, '\n');
-        indent(out, level);
-        buf_byte(out, ')');
-        break;
-    case NODE_AGGREGATE: {
-        struct promql_node *args[2] = { n->u.aggregate.param, n->u.aggregate.expr };
-        indent(out, level);
-        print_aggregate_head(out, n);
-        buf_c(out, "(\n");
-        pretty_list(out, args + (args[0] ? 0 : 1), args[0] ? 2 : 1, level + 1);
-        buf_byte(out, '\n');
-        indent(out, level);
-        buf_byte(out, ')');
-        break;
-    }
     case NODE_PAREN:
+    case NODE_CALL:
+    case NODE_AGGREGATE:
         indent(out, level);
+        print_head(out, n);
         buf_c(out, "(\n");
-        pretty(out, n->u.paren.expr, level + 1);
+        for (size_t i = 0; promql_child(n, i); i++) {
+            buf_c(out, i ? ",\n" : "");
+            pretty(out, promql_child(n, i), level + 1);
+        }
         buf_byte(out, '\n');
         indent(out, level);
         buf_byte(out, ')');
@@ -346,7 +302,7 @@ static void pretty_long(struct buf *out, const struct promql_node *n, int level)
     case NODE_MATRIX:
     case NODE_DURATION:
         indent(out, level);
-        print_node(out, n);
+        promql_print(out, n);
         break;
     }
 }
@@ -358,7 +314,7 @@ static void pretty(struct buf *out, const struct promql_node *n, int level)
         return;
     }
     indent(out, level);
-    print_node(out, n);
+    promql_print(out, n);
 }
 
 void promql_print_pretty(struct buf *out, const struct promql_node *n)

@@ -81,16 +81,8 @@ static double extrapolation(const struct range_call *c, const struct window *w, 
 
 static bool mix_warning(struct range_call *c)
 {
-    note_warning(c->ev, range_arg_at(c, 0), "encountered a mix of histograms and floats%.*s",
-                 STR_ARG(note_metric(c->ev, c->metric)));
+    note_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
     return true;
-}
-
-static struct str quoted_metric(struct range_call *c)
-{
-    struct buf b = { 0 };
-    go_quote(&b, c->metric);
-    return arena_str_take(c->ev->a, &b);
 }
 
 static void counter_name_info(struct range_call *c)
@@ -102,8 +94,8 @@ static void counter_name_info(struct range_call *c)
         struct str type = labels_get(c->series->labels, STR("__type__"));
         if (!str_eq(type, STR("counter")) && !str_eq(type, STR("histogram")))
             note_info(c->ev, range_arg_at(c, 0),
-                      "metric might not be a counter, __type__ label is not set to \"counter\" or \"histogram\", got \"%.*s\": %.*s",
-                      STR_ARG(type), STR_ARG(quoted_metric(c)));
+                      "metric might not be a counter, __type__ label is not set to \"counter\" or \"histogram\", got \"%.*s\": %s",
+                      STR_ARG(type), note_quoted(c->ev, m));
         return;
     }
     if (m.p == c->judged.p && m.n == c->judged.n)
@@ -112,7 +104,7 @@ static void counter_name_info(struct range_call *c)
     if (str_ends(m, STR("_total")) || str_ends(m, STR("_sum")) || str_ends(m, STR("_count")) || str_ends(m, STR("_bucket")))
         return;
     note_info(c->ev, range_arg_at(c, 0),
-              "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: %.*s", STR_ARG(quoted_metric(c)));
+              "metric might not be a counter, name does not end in _total/_sum/_count/_bucket: %s", note_quoted(c->ev, m));
 }
 
 /* A sample that starts before the previous one ended, unless both share the start. */
@@ -122,8 +114,8 @@ static void overlap_warning(struct range_call *c, const int64_t *t, const int64_
     for (size_t i = 1; i < n; i++)
         found += st[i] != 0 && st[i] < t[i - 1] && st[i] != st[i - 1];
     if (found)
-        note_warning(c->ev, range_arg_at(c, 0), "sample has start time that overlaps with previous sample timestamp for metric %.*s",
-                     STR_ARG(quoted_metric(c)));
+        note_warning(c->ev, range_arg_at(c, 0), "sample has start time that overlaps with previous sample timestamp for metric %s",
+                     note_quoted(c->ev, c->metric));
 }
 
 /* ---- floats ---- */
@@ -151,15 +143,14 @@ static bool float_rate(struct range_call *c, const struct window *w, bool is_cou
 
 /* ---- histograms ---- */
 
-static void schema_mix(struct range_call *c)
+static bool schema_mix(struct range_call *c)
 {
-    note_warning(c->ev, range_arg_at(c, 0),
-                 "vector contains a mix of histograms with exponential and custom buckets schemas%.*s",
-                 STR_ARG(note_metric(c->ev, c->metric)));
+    note_mixed_schemas(c->ev, range_arg_at(c, 0), c->metric);
+    return true;
 }
 static void not_a(struct range_call *c, const char *what)
 {
-    note_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: %.*s", what, STR_ARG(quoted_metric(c)));
+    note_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: %s", what, note_quoted(c->ev, c->metric));
 }
 static void reconciled_info(struct range_call *c, const struct histogram_notes *notes, const char *what)
 {
@@ -191,8 +182,7 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool is
     if (n < 2 && !x.from_start)
         return true;
     const struct float_histogram *first = w->h[0], *last = w->h[n - 1];
-    struct float_histogram empty = { .schema = last->schema, .custom_values = last->custom_values,
-                                     .custom_values_count = last->custom_values_count };
+    struct float_histogram empty;
     bool gauge = false;
     if (is_counter)
         for (size_t i = 0; i < n; i++)
@@ -201,19 +191,18 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool is
         not_a(c, "counter");
     bool skip_first = is_counter && n > 1 && histogram_reset(c, w, 1);
     if (skip_first) {
-        empty.schema = w->h[1]->schema;
-        empty.custom_values = w->h[1]->custom_values;
-        empty.custom_values_count = w->h[1]->custom_values_count;
+        empty = (struct float_histogram){ .schema = w->h[1]->schema, .custom_values = w->h[1]->custom_values,
+                                          .custom_values_count = w->h[1]->custom_values_count };
         first = &empty;
     }
     int32_t schema = first->schema < last->schema ? first->schema : last->schema;
     for (size_t i = is_counter ? (skip_first ? 1 : 0) : n; i < n; i++) {
         if (is_custom(w->h[i]) != is_custom(last))
-            return schema_mix(c), true;
+            return schema_mix(c);
         schema = w->h[i]->schema < schema ? w->h[i]->schema : schema;
     }
     if (is_custom(first) != is_custom(last))
-        return schema_mix(c), true;
+        return schema_mix(c);
     struct float_histogram *h = histogram_clone(ev, last);
     if (!is_custom(h) && h->schema > schema)
         float_histogram_reduce(ev->a, h, schema);
@@ -228,7 +217,7 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool is
             ok = float_histogram_add(ev->a, h, w->h[i - 1], &notes);
     reconciled_info(c, &notes, "addition");
     if (!ok)
-        return schema_mix(c), true;
+        return schema_mix(c);
     if (!is_counter && (w->h[0]->hint != RESET_GAUGE || last->hint != RESET_GAUGE))
         not_a(c, "gauge");
     if (is_counter && h->count > 0 && w->h[0]->count >= 0)
@@ -380,7 +369,7 @@ static bool instant_histograms(struct range_call *c, const struct window *w, siz
     if (!is_rate || !histogram_reset(c, w, last)) {
         struct histogram_notes notes = { 0 };
         if (!float_histogram_sub(ev->a, h, a, &notes))
-            return schema_mix(c), true;
+            return schema_mix(c);
         reconciled_info(c, &notes, "subtraction");
     }
     h->hint = RESET_GAUGE;

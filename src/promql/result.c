@@ -20,22 +20,9 @@ struct finish {
 
 static struct promql_series *series_add(struct finish *z)
 {
-    if (z->r->n == z->capacity) {
-        size_t capacity = z->capacity ? z->capacity * 2 : 16;
-        struct promql_series *grown = eval_alloc(z->ev, capacity, sizeof *grown);
-        if (!grown)
-            return NULL;
-        if (z->r->n)
-            memcpy(grown, z->r->series, z->r->n * sizeof *grown);
-        z->r->series = grown;
-        z->capacity = capacity;
-    }
-    return &z->r->series[z->r->n++];
-}
-
-static bool collision(struct eval *ev)
-{
-    return eval_fail(ev, "vector cannot contain metrics with the same labelset");
+    struct promql_result *r = z->r;
+    r->series = eval_grow(z->ev, r->series, r->n, &z->capacity, sizeof *r->series);
+    return r->series ? &r->series[r->n++] : NULL;
 }
 
 static bool pack_with_gaps(struct finish *z, const struct column *c, struct promql_series *s)
@@ -72,7 +59,7 @@ static bool finish_column(void *arg, struct column *c)
     if (!z->distinct && !ev->run->is_range) {
         labels_bytes_buf(&z->key, c->labels);
         if (map_get(&z->seen, buf_view(&z->key)))
-            return collision(ev);
+            return eval_collision(ev);
         map_put(&z->seen, arena_str(ev->a, buf_view(&z->key)), z);
     }
     for (size_t i = 0; i < n; i++) {
@@ -128,12 +115,12 @@ static bool join(struct finish *z, struct promql_series *x, const struct promql_
     *x = (struct promql_series){ .labels = x->labels, .t = t, .v = v, .n = n, .ht = t + n, .h = h, .hn = hn };
     for (size_t i = 1; i < n; i++)
         if (t[i] == t[i - 1])
-            return collision(ev);
+            return eval_collision(ev);
     for (size_t i = 0, k = 0; i < hn; i++) {
         while (k < n && t[k] < t[n + i])
             k++;
         if ((i && t[n + i] == t[n + i - 1]) || (k < n && t[k] == t[n + i]))
-            return collision(ev);
+            return eval_collision(ev);
     }
     return true;
 }
@@ -176,8 +163,7 @@ static bool raw_one(void *arg, const struct range_series *s)
     struct finish *z = raw->z;
     struct eval *ev = z->ev;
     size_t a = 0, b = s->n, c = 0, d = s->hn;
-    const struct promql_place *p =
-        raw->node->kind == NODE_MATRIX ? &raw->node->u.matrix.selector->u.selector.place : &raw->node->u.subquery.place;
+    const struct promql_place *p = range_place(raw->node);
     struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels) : s->labels };
     out.labels = labels_copy(ev->a, out.labels);
     int64_t *t = NULL;
@@ -230,17 +216,15 @@ static bool raw_one(void *arg, const struct range_series *s)
 
 static bool run_matrix(struct finish *z, const struct promql_node *n)
 {
-    const struct promql_place *p =
-        n->kind == NODE_MATRIX ? &n->u.matrix.selector->u.selector.place : &n->u.subquery.place;
-    int64_t r = place_time(z->f, p, 0);
-    struct raw raw = { z, n, r - (n->kind == NODE_MATRIX ? n->u.matrix.range.ms : n->u.subquery.range.ms), r };
+    int64_t r = place_time(z->f, range_place(n), 0);
+    struct raw raw = { z, n, r - range_length(n), r };
     if (!range_each(z->ev, z->f, n, raw_one, &raw))
         return false;
     if (z->r->n)
         qsort(z->r->series, z->r->n, sizeof *z->r->series, series_order);
     for (size_t i = 1; i < z->r->n; i++)
         if (labels_eq(z->r->series[i - 1].labels, z->r->series[i].labels))
-            return eval_fail(z->ev, "vector cannot contain metrics with the same labelset");
+            return eval_collision(z->ev);
     return true;
 }
 
@@ -257,20 +241,12 @@ static bool run_scalar(struct finish *z, const struct promql_node *root)
     return finish_start(z) && finish_column(z, c);
 }
 
-/* An aggregation whose columns are its groups. */
-static bool makes_groups(const struct promql_node *n)
-{
-    if (n->kind != NODE_AGGREGATE)
-        return false;
-    enum promql_aggregation op = n->u.aggregate.op;
-    return op != AGG_TOPK && op != AGG_BOTTOMK && op != AGG_LIMITK && op != AGG_LIMIT_RATIO;
-}
-
 bool result_of_root(struct eval *ev, const struct promql_node *root, const struct frame *f, struct promql_result *r)
 {
     const struct promql_node *n = promql_unparen(root);
     struct finish z = { .ev = ev, .f = f, .r = r };
-    z.distinct = n->kind == NODE_SELECTOR || (makes_groups(n) && !ev->delayed);
+    bool makes_groups = n->kind == NODE_AGGREGATE && !promql_aggregation_selects(n->u.aggregate.op);
+    z.distinct = n->kind == NODE_SELECTOR || (makes_groups && !ev->delayed);
     r->type = ev->run->is_range ? PROMQL_MATRIX : root->type;
     r->t = ev->run->start_ms;
     if (root->type == PROMQL_STRING) {

@@ -18,7 +18,7 @@ struct chosen {
 };
 struct k_group {
     struct chosen *heap;
-    size_t n, seen;
+    size_t n;
 };
 struct choosing {
     struct eval *ev;
@@ -115,18 +115,13 @@ static bool check_k(struct eval *ev, const double *k, size_t n, bool *empty)
     if (*empty)
         return true;
     for (size_t i = 0; i < n; i++) {
+        if (isnan(k[i]))
+            return eval_fail(ev, "Parameter value is NaN");
+        if (k[i] > -9223372036854775808.0 && k[i] < 9223372036854774784.0)
+            continue;
         struct buf b = { 0 };
         num_write_f64(&b, k[i], 'f', 6);
-        bool ok = true;
-        if (isnan(k[i]))
-            ok = eval_fail(ev, "Parameter value is NaN");
-        else if (k[i] <= -9223372036854775808.0)
-            ok = eval_fail(ev, "Scalar value %.*s underflows int64", STR_ARG(buf_view(&b)));
-        else if (k[i] >= 9223372036854774784.0)
-            ok = eval_fail(ev, "Scalar value %.*s overflows int64", STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
-        if (!ok)
-            return false;
+        return eval_fail(ev, "Scalar value %s %s int64", arena_str_take(ev->a, &b).p, k[i] < 0 ? "underflows" : "overflows");
     }
     return true;
 }
@@ -138,7 +133,7 @@ static int chosen_order(const void *a, const void *b, void *arg)
 }
 
 /* Which cells stay: marks[s * steps + i]. For one step the order of the result is by group and rank. */
-static bool choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool *ignored, uint8_t **marks, size_t *order,
+static void choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool *ignored, uint8_t **marks, size_t *order,
                         size_t *order_count)
 {
     for (size_t g = 0; g < z->groups_count; g++)
@@ -167,7 +162,6 @@ static bool choose_step(struct choosing *z, size_t i, size_t k, bool limit, bool
                 order[(*order_count)++] = grp->heap[x].series;
         }
     }
-    return true;
 }
 
 static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order, size_t count, column_emit *emit, void *arg)
@@ -187,10 +181,7 @@ static bool emit_marked(struct choosing *z, uint8_t **marks, const size_t *order
         if (any && !vector_add(ev, &out, c))
             return false;
     }
-    for (size_t x = 0; x < out.n; x++)
-        if (!eval_count(ev, column_cost(out.v[x], n)))
-            return false;
-    return emit_vector(ev, n, &out, emit, arg);
+    return vector_count(ev, n, &out) && emit_vector(ev, n, &out, emit, arg);
 }
 
 static bool k_eval(struct choosing *z, const double *param, bool limit, column_emit *emit, void *arg)
@@ -266,12 +257,13 @@ static bool check_ratios(struct eval *ev, double *r, size_t n, uint32_t at)
         hi = r[i] > hi ? r[i] : hi;
         r[i] = r[i] > 1 ? 1 : r[i] < -1 ? -1 : r[i];
     }
-    struct buf b = { 0 };
+    char text[NUM_F64_MAX];
     if (hi > 1)
-        note_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to 1", STR_ARG(note_number(&b, hi)));
+        note_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to 1",
+                     (int)num_format_f64(text, hi), text);
     if (lo < -1)
-        note_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to -1", STR_ARG(note_number(&b, lo)));
-    buf_deinit(&b);
+        note_warning(ev, at, "ratio value should be between -1 and 1, got %.*s, capping to -1",
+                     (int)num_format_f64(text, lo), text);
     return true;
 }
 

@@ -67,17 +67,14 @@ static bool next_line(struct script *s, struct str *line)
         *line = STR_EMPTY;
     return true;
 }
-static bool script_fail(struct script *s, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static bool script_fail(struct script *s, const char *fmt, ...)
+static bool PRINTF_LIKE(2, 3) script_fail(struct script *s, const char *fmt, ...)
 {
-    struct buf b = { 0 };
     va_list ap;
     va_start(ap, fmt);
-    buf_vprintf(&b, fmt, ap);
+    err_vset(s->err, ERR_INVALID, fmt, ap);
     va_end(ap);
-    err_set_at(s->err, ERR_INVALID, (uint32_t)s->line_number, 0, "line %zu: %.*s", s->line_number, STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    return false;
+    s->err->line = (uint32_t)s->line_number;
+    return err_wrap(s->err, "line %zu", s->line_number);
 }
 static struct str take_word(struct str *line)
 {
@@ -112,11 +109,12 @@ static bool take_keyword(struct script *s, struct str *line, const char *word)
 
 struct loaded {
     struct script_line line;
-    struct script_line *starts;
+    struct script_line starts; /* if it says is_start_times */
 };
 
-static bool append_line(struct script *s, const struct script_line *l, const struct script_line *starts, int64_t gap)
+static bool append_line(struct script *s, const struct loaded *loaded, int64_t gap)
 {
+    const struct script_line *l = &loaded->line, *starts = loaded->starts.is_start_times ? &loaded->starts : NULL;
     struct script_series *series = NULL;
     if (starts && starts->n != l->n)
         return script_fail(s, "%zu start times for %zu samples", starts->n, l->n);
@@ -171,24 +169,24 @@ static struct labels classic_labels(struct script *s, struct labels ls, struct s
     return (struct labels){ v, n };
 }
 
-static void collect_classic(struct script *s, struct script_line *lines, size_t lines_count, struct classic *v, size_t *n)
+static void collect_classic(struct script *s, const struct loaded *lines, size_t lines_count, struct classic *v, size_t *n)
 {
     for (size_t i = 0; i < lines_count; i++) {
-        struct str name = labels_get(lines[i].labels, STR("__name__"));
+        struct str name = labels_get(lines[i].line.labels, STR("__name__"));
         static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"), STR_INIT("_sum") };
         for (size_t k = 0; k < ARRAY_LEN(suffixes); k++) {
             if (!str_ends(name, suffixes[k]))
                 continue;
             double upper = 0;
             bool range = false;
-            if (k == 0 && ((!num_parse_f64(labels_get(lines[i].labels, STR("le")), &upper, &range) && !range) || isnan(upper)))
+            if (k == 0 && ((!num_parse_f64(labels_get(lines[i].line.labels, STR("le")), &upper, &range) && !range) || isnan(upper)))
                 continue;
-            struct labels ls = classic_labels(s, lines[i].labels, str_sub(name, 0, name.n - suffixes[k].n));
+            struct labels ls = classic_labels(s, lines[i].line.labels, str_sub(name, 0, name.n - suffixes[k].n));
             struct classic *c = classic_of(s, v, n, ls);
             if (k == 1)
-                c->count = &lines[i];
+                c->count = &lines[i].line;
             else if (k == 2)
-                c->sum = &lines[i];
+                c->sum = &lines[i].line;
             if (k != 0)
                 continue;
             size_t at = 0;
@@ -200,7 +198,7 @@ static void collect_classic(struct script *s, struct script_line *lines, size_t 
             for (size_t m = c->buckets_count; m > at; m--)
                 c->buckets[m] = c->buckets[m - 1];
             c->buckets[at].upper = upper;
-            c->buckets[at].line = &lines[i];
+            c->buckets[at].line = &lines[i].line;
             c->buckets_count++;
         }
     }
@@ -249,15 +247,13 @@ static bool convert_step(struct script *s, const struct classic *c, size_t i, bo
     *span = (struct histogram_span){ 0, u32_from_size(n + 1) };
     *out = (struct float_histogram){ .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = total, .sum = sum,
                                      .positive = { span, 1, counts, n + 1 }, .custom_values = bounds, .custom_values_count = n };
-    if (stale) {
-        double marker = stale_nan();
-        memcpy(&out->sum, &marker, sizeof marker);
-    }
+    if (stale)
+        out->sum = stale_nan();
     float_histogram_compact(&s->arena, out);
     return true;
 }
 
-static bool load_classic(struct script *s, struct script_line *lines, size_t n, int64_t gap)
+static bool load_classic(struct script *s, const struct loaded *lines, size_t n, int64_t gap)
 {
     struct classic *v = arena_alloc_array(&s->arena, n + 1, sizeof *v);
     size_t count = 0;
@@ -292,44 +288,30 @@ static bool run_load(struct script *s, struct str rest, bool nhcb)
 {
     int64_t gap;
     struct str line;
-    struct script_line *lines = NULL;
+    struct loaded *lines = NULL;
     size_t n = 0, capacity = 0;
     if (!take_ms(s, &rest, &gap))
         return false;
-    struct script_line *starts[1] = { NULL };
-    struct script_line **starts_of = NULL;
+    struct script_line starts = { 0 }; /* of the next line */
     while (next_line(s, &line) && line.n) {
         struct script_line l;
         struct err err = { 0 };
         if (!script_line_parse(&s->arena, line, &l, &err))
             return script_fail(s, "%s", err.text);
         if (l.is_start_times) {
-            starts[0] = ARENA_NEW(&s->arena, struct script_line);
-            *starts[0] = l;
+            starts = l;
             continue;
         }
-        if (n == capacity) {
-            size_t grown = capacity ? capacity * 2 : 16;
-            struct script_line *v = arena_alloc_array(&s->arena, grown, sizeof *v);
-            struct script_line **sv = arena_alloc_array(&s->arena, grown, sizeof(struct script_line *));
-            if (n) {
-                memcpy(v, lines, n * sizeof *v);
-                memcpy(sv, starts_of, n * sizeof(struct script_line *));
-            }
-            lines = v;
-            starts_of = sv;
-            capacity = grown;
-        }
+        ARENA_RESERVE(&s->arena, lines, capacity, n + 1);
         size_t at = 0;
-        while (at < n && !labels_eq(lines[at].labels, l.labels))
+        while (at < n && !labels_eq(lines[at].line.labels, l.labels))
             at++;
-        lines[at] = l;
-        starts_of[at] = starts[0] && labels_eq(starts[0]->labels, l.labels) ? starts[0] : NULL;
-        starts[0] = NULL;
+        lines[at] = (struct loaded){ l, labels_eq(starts.labels, l.labels) ? starts : (struct script_line){ .n = 0 } };
+        starts = (struct script_line){ .n = 0 };
         n += at == n;
     }
     for (size_t i = 0; i < n; i++)
-        if (!append_line(s, &lines[i], starts_of[i], gap))
+        if (!append_line(s, &lines[i], gap))
             return false;
     return !nhcb || load_classic(s, lines, n, gap);
 }
@@ -414,11 +396,6 @@ static bool read_block(struct script *s, struct block *b)
             b->scalar = v;
             return true;
         }
-        if (rest.n == 0 && num_parse_f64(word, &v, NULL)) {
-            b->scalar_expected = true;
-            b->scalar = v;
-            return true;
-        }
         if (!read_result_line(s, b, line))
             return false;
     }
@@ -432,13 +409,14 @@ struct outcome {
     struct err err;
 };
 
-static void mismatch(struct buf *why, const char *fmt, ...) PRINTF_LIKE(2, 3);
-static void mismatch(struct buf *why, const char *fmt, ...)
+/* Always false. */
+static bool PRINTF_LIKE(2, 3) mismatch(struct buf *why, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
     buf_vprintf(why, fmt, ap);
     va_end(ap);
+    return false;
 }
 
 /* "... operation: [{a}, {b}];many-to-many ..." with the two series the other way round: which one is named first is a matter of the
@@ -489,28 +467,22 @@ static bool note_fits(const struct expect *e, struct str text)
 
 static bool check_notes(const struct expects *want, bool none, const struct str_list *got, const char *what, struct buf *why)
 {
-    if (none && got->n) {
-        mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[0]));
-        return false;
-    }
+    if (none && got->n)
+        return mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[0]));
     for (size_t i = 0; i < want->n; i++) {
         bool found = false;
         for (size_t k = 0; k < got->n; k++)
             found |= note_fits(&want->v[i], got->v[k]);
-        if (!found) {
-            mismatch(why, "expected %s \"%.*s\", got %zu: %.*s", what, STR_ARG(want->v[i].text), got->n,
-                     STR_ARG(got->n ? got->v[0] : STR_EMPTY));
-            return false;
-        }
+        if (!found)
+            return mismatch(why, "expected %s \"%.*s\", got %zu: %.*s", what, STR_ARG(want->v[i].text), got->n,
+                            STR_ARG(got->n ? got->v[0] : STR_EMPTY));
     }
     for (size_t k = 0; want->n && k < got->n; k++) {
         bool found = false;
         for (size_t i = 0; i < want->n; i++)
             found |= note_fits(&want->v[i], got->v[k]);
-        if (!found) {
-            mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[k]));
-            return false;
-        }
+        if (!found)
+            return mismatch(why, "unexpected %s: %.*s", what, STR_ARG(got->v[k]));
     }
     return true;
 }
@@ -522,19 +494,15 @@ static bool near(double a, double b)
 
 static bool sides_near(const struct float_side *a, const struct float_side *b)
 {
-    size_t spans_a = 0, spans_b = 0;
-    if (a->buckets_count != b->buckets_count)
+    if (a->buckets_count != b->buckets_count || a->spans_count != b->spans_count)
         return false;
-    while (spans_a < a->spans_count && spans_b < b->spans_count) {
-        if (a->spans[spans_a].offset != b->spans[spans_b].offset || a->spans[spans_a].length != b->spans[spans_b].length)
+    for (size_t i = 0; i < a->spans_count; i++)
+        if (a->spans[i].offset != b->spans[i].offset || a->spans[i].length != b->spans[i].length)
             return false;
-        spans_a++;
-        spans_b++;
-    }
     for (size_t i = 0; i < a->buckets_count; i++)
         if (!near(a->buckets[i], b->buckets[i]))
             return false;
-    return a->spans_count == b->spans_count;
+    return true;
 }
 
 static bool histograms_near(struct script *s, const struct script_item *want, const struct float_histogram *got)
@@ -555,19 +523,14 @@ static bool histograms_near(struct script *s, const struct script_item *want, co
            near(a.sum, b.sum) && sides_near(&a.positive, &b.positive) && sides_near(&a.negative, &b.negative);
 }
 
-static void show_point(struct buf *out, const struct promql_series *p, size_t i, bool histogram)
+static void show_sample(struct buf *out, bool there, const struct float_histogram *h, double v)
 {
-    if (histogram)
-        float_histogram_write(out, p->h[i]);
+    if (!there)
+        buf_c(out, "nothing");
+    else if (h)
+        float_histogram_write(out, h);
     else
-        num_write_f64(out, p->v[i], 'g', -1);
-}
-static void show_item(struct buf *out, const struct script_item *item)
-{
-    if (item->h)
-        float_histogram_write(out, item->h);
-    else
-        num_write_f64(out, item->v, 'g', -1);
+        num_write_f64(out, v, 'g', -1);
 }
 
 /* The sample of series p at t against an item (NULL: none is expected). */
@@ -589,15 +552,9 @@ static bool check_point(struct script *s, const struct promql_series *p, int64_t
         return true;
     labels_write_prometheus(why, p->labels);
     mismatch(why, " at %lld: want ", (long long)t);
-    if (want && !want->omitted)
-        show_item(why, want);
-    else
-        buf_c(why, "nothing");
+    show_sample(why, want && !want->omitted, want ? want->h : NULL, want ? want->v : 0);
     buf_c(why, ", got ");
-    if (has_float || has_histogram)
-        show_point(why, p, has_float ? i : k, !has_float);
-    else
-        buf_c(why, "nothing");
+    show_sample(why, has_float || has_histogram, !has_float && has_histogram ? p->h[k] : NULL, has_float ? p->v[i] : 0);
     return false;
 }
 
@@ -607,6 +564,14 @@ static const struct promql_series *find_series(const struct promql_result *r, st
         if (labels_eq(r->series[i].labels, ls))
             return &r->series[i];
     return NULL;
+}
+
+/* Always false. */
+static bool mismatch_of(struct buf *why, const char *what, struct labels ls)
+{
+    buf_c(why, what);
+    labels_write_prometheus(why, ls);
+    return false;
 }
 
 static bool check_vector(struct script *s, const struct block *b, const struct promql_result *r, int64_t t, bool ordered, struct buf *why)
@@ -624,30 +589,18 @@ static bool check_vector(struct script *s, const struct block *b, const struct p
         const struct script_line *l = &b->lines[i];
         const struct promql_series *p = find_series(r, l->labels);
         if (!p) {
-            buf_c(why, "missing ");
-            labels_write_prometheus(why, l->labels);
-            if (r->n) {
-                buf_c(why, ", got ");
-                labels_write_prometheus(why, r->series[0].labels);
-            }
-            return false;
+            mismatch_of(why, "missing ", l->labels);
+            return r->n && mismatch_of(why, ", got ", r->series[0].labels);
         }
-        if (ordered && (size_t)(p - r->series) != i) {
-            buf_c(why, "wrong order at ");
-            labels_write_prometheus(why, l->labels);
-            return false;
-        }
+        if (ordered && (size_t)(p - r->series) != i)
+            return mismatch_of(why, "wrong order at ", l->labels);
         if (!check_point(s, p, t, l->n ? &l->v[0] : NULL, why))
             return false;
     }
     if (present != b->lines_count) {
         mismatch(why, "want %zu elements, got %zu", b->lines_count, present);
-        for (size_t i = 0; i < r->n; i++) {
-            if (i < 5) {
-                buf_c(why, " ");
-                labels_write_prometheus(why, r->series[i].labels);
-            }
-        }
+        for (size_t i = 0; i < r->n && i < 5; i++)
+            mismatch_of(why, " ", r->series[i].labels);
         return false;
     }
     return true;
@@ -664,11 +617,8 @@ static bool check_matrix(struct script *s, const struct block *b, const struct p
         for (size_t k = 0; k < l->n; k++)
             count += !l->v[k].omitted;
         expected += count > 0;
-        if (!p && count) {
-            buf_c(why, "missing ");
-            labels_write_prometheus(why, l->labels);
-            return false;
-        }
+        if (!p && count)
+            return mismatch_of(why, "missing ", l->labels);
         for (size_t k = 0; p && k < steps; k++)
             if (!check_point(s, p, from + (int64_t)k * b->step, k < l->n ? &l->v[k] : NULL, why))
                 return false;
@@ -678,15 +628,11 @@ static bool check_matrix(struct script *s, const struct block *b, const struct p
             return false;
         }
     }
-    if (r->n != expected) {
-        mismatch(why, "want %zu series, got %zu", expected, r->n);
-        return false;
-    }
+    if (r->n != expected)
+        return mismatch(why, "want %zu series, got %zu", expected, r->n);
     for (size_t i = 1; i < r->n; i++) {
-        if (labels_cmp_prometheus(r->series[i - 1].labels, r->series[i].labels) > 0) {
-            mismatch(why, "series are not sorted");
-            return false;
-        }
+        if (labels_cmp_prometheus(r->series[i - 1].labels, r->series[i].labels) > 0)
+            return mismatch(why, "series are not sorted");
     }
     return true;
 }
@@ -695,18 +641,12 @@ static bool check_result(struct script *s, const struct block *b, const struct p
 {
     if (b->is_range)
         return check_matrix(s, b, r, why);
-    if (b->string_expected || r->type == PROMQL_STRING) {
-        bool ok = b->string_expected && r->type == PROMQL_STRING && str_eq(r->string, b->string);
-        if (!ok)
-            mismatch(why, "want string \"%.*s\", got \"%.*s\"", STR_ARG(b->string), STR_ARG(r->string));
-        return ok;
-    }
-    if (b->scalar_expected || r->type == PROMQL_SCALAR) {
-        bool ok = b->scalar_expected && r->type == PROMQL_SCALAR && near(b->scalar, r->scalar);
-        if (!ok)
-            mismatch(why, "want scalar %g, got %.*s %g", b->scalar, STR_ARG(promql_type_text(r->type)), r->scalar);
-        return ok;
-    }
+    if (b->string_expected || r->type == PROMQL_STRING)
+        return (b->string_expected && r->type == PROMQL_STRING && str_eq(r->string, b->string)) ||
+               mismatch(why, "want string \"%.*s\", got \"%.*s\"", STR_ARG(b->string), STR_ARG(r->string));
+    if (b->scalar_expected || r->type == PROMQL_SCALAR)
+        return (b->scalar_expected && r->type == PROMQL_SCALAR && near(b->scalar, r->scalar)) ||
+               mismatch(why, "want scalar %g, got %.*s %g", b->scalar, STR_ARG(promql_type_text(r->type)), r->scalar);
     if (r->type == PROMQL_MATRIX)
         return check_matrix(s, b, r, why);
     return check_vector(s, b, r, r->t, b->ordered, why);
@@ -714,15 +654,11 @@ static bool check_result(struct script *s, const struct block *b, const struct p
 
 static bool check_failure(const struct block *b, const struct outcome *o, struct buf *why)
 {
-    if (o->result) {
-        mismatch(why, "should fail");
-        return false;
-    }
+    if (o->result)
+        return mismatch(why, "should fail");
     for (size_t i = 0; i < b->fail.n; i++) {
-        if (!text_fits(&b->fail.v[i], err_text(&o->err))) {
-            mismatch(why, "want failure \"%.*s\", got \"%s\"", STR_ARG(b->fail.v[i].text), o->err.text);
-            return false;
-        }
+        if (!text_fits(&b->fail.v[i], err_text(&o->err)))
+            return mismatch(why, "want failure \"%.*s\", got \"%s\"", STR_ARG(b->fail.v[i].text), o->err.text);
     }
     return true;
 }
@@ -731,10 +667,8 @@ static bool check_outcome(struct script *s, const struct block *b, const struct 
 {
     if (b->fail.n)
         return check_failure(b, o, why);
-    if (!o->result) {
-        mismatch(why, "failed: %s", o->err.text);
-        return false;
-    }
+    if (!o->result)
+        return mismatch(why, "failed: %s", o->err.text);
     return check_notes(&b->warn, b->no_warn, &o->result->warnings, "warning", why) &&
            check_notes(&b->info, b->no_info, &o->result->infos, "info", why) && check_result(s, b, o->result, why);
 }
@@ -754,8 +688,8 @@ static void run_query(struct script *s, struct str query, int64_t from, int64_t 
     promql_expr_free(e);
 }
 
-/* Puts @ t on everything that may have it. False: the result depends on the evaluation time all the same. */
-static bool pin(struct promql_node *n, int64_t t)
+/* Puts @ t on everything that may have it. */
+static void pin(struct promql_node *n, int64_t t)
 {
     struct promql_place *p = n->kind == NODE_SELECTOR   ? &n->u.selector.place
                              : n->kind == NODE_SUBQUERY ? &n->u.subquery.place
@@ -764,28 +698,8 @@ static bool pin(struct promql_node *n, int64_t t)
         p->at = AT_TIME;
         p->at_ms = t;
     }
-    bool ok = true;
-    switch (n->kind) {
-    case NODE_NUMBER:
-    case NODE_STRING:
-    case NODE_SELECTOR:
-    case NODE_DURATION: break;
-    case NODE_SUBQUERY: break;
-    case NODE_MATRIX: return pin(n->u.matrix.selector, t);
-    case NODE_PAREN: return pin(n->u.paren.expr, t);
-    case NODE_UNARY: return pin(n->u.unary.expr, t);
-    case NODE_BINARY: ok = pin(n->u.binary.l, t); return pin(n->u.binary.r, t) && ok;
-    case NODE_CALL:
-        ok = !n->u.call.fn->at_unsafe;
-        for (size_t i = 0; i < n->u.call.args_count; i++)
-            ok &= pin(n->u.call.args[i], t);
-        break;
-    case NODE_AGGREGATE:
-        if (n->u.aggregate.param)
-            ok = pin(n->u.aggregate.param, t);
-        return pin(n->u.aggregate.expr, t) && ok;
-    }
-    return ok;
+    for (size_t i = 0; n->kind != NODE_SUBQUERY && promql_child(n, i); i++)
+        pin(promql_child(n, i), t);
 }
 static bool find_unsafe(void *arg, const struct promql_node *n)
 {
@@ -794,6 +708,7 @@ static bool find_unsafe(void *arg, const struct promql_node *n)
     return true;
 }
 
+/* False: the result depends on the evaluation time all the same. */
 static bool pinned_text(struct str query, int64_t t, struct buf *out)
 {
     struct err err = { 0 };
@@ -802,11 +717,10 @@ static bool pinned_text(struct str query, int64_t t, struct buf *out)
     if (!e)
         return false;
     promql_walk(e->root, find_unsafe, &unsafe);
-    bool ok = !unsafe && pin(e->root, t);
-    if (ok)
-        promql_print(out, e->root);
+    pin(e->root, t);
+    promql_print(out, e->root);
     promql_expr_free(e);
-    return ok;
+    return !unsafe;
 }
 
 static bool as_range_step(struct script *s, const struct block *b, struct str query, int64_t t, enum promql_type type, struct buf *why)

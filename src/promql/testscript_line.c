@@ -14,7 +14,7 @@ struct cursor {
     size_t at;
     struct arena *a;
     struct script_line *out;
-    size_t capacity;
+    size_t capacity, has_start_capacity;
     size_t wanted; /* samples after so many are read and not kept */
     struct err *err;
 };
@@ -125,7 +125,6 @@ struct described {
 
 static bool take_list(struct cursor *c, struct str text, double **v, size_t *n)
 {
-    text = str_trim(text);
     *v = arena_alloc_array(c->a, text.n / 2 + 2, sizeof **v);
     *n = 0;
     while ((text = str_trim(text)).n) {
@@ -277,18 +276,8 @@ static bool push_start(struct cursor *c, bool has, int64_t ms)
     struct script_line *l = c->out;
     if (l->n >= SCRIPT_ITEMS_MAX)
         return err_set(c->err, ERR_LIMIT, "more than %d start times in a line", SCRIPT_ITEMS_MAX);
-    if (l->n == c->capacity) {
-        size_t capacity = c->capacity ? c->capacity * 2 : 16;
-        int64_t *v = arena_alloc_array(c->a, capacity, sizeof *v);
-        bool *b = arena_alloc_array(c->a, capacity, sizeof *b);
-        if (l->n) {
-            memcpy(v, l->starts, l->n * sizeof *v);
-            memcpy(b, l->has_start, l->n * sizeof *b);
-        }
-        l->starts = v;
-        l->has_start = b;
-        c->capacity = capacity;
-    }
+    ARENA_RESERVE(c->a, l->starts, c->capacity, l->n + 1);
+    ARENA_RESERVE(c->a, l->has_start, c->has_start_capacity, l->n + 1);
     l->starts[l->n] = ms;
     l->has_start[l->n++] = has;
     return true;
@@ -401,10 +390,7 @@ bool script_line_parse_first(struct arena *a, struct str text, size_t wanted, st
             for (size_t i = 0; i < n && ok && wants_more(&c); i++)
                 ok = push(&c, (struct script_item){ .omitted = true });
         } else if (str_eq(item, STR("stale"))) {
-            struct script_item stale = { 0 };
-            uint64_t bits = STALE_NAN_BITS;
-            memcpy(&stale.v, &bits, sizeof bits);
-            ok = push(&c, stale);
+            ok = push(&c, (struct script_item){ .v = stale_nan() });
         } else {
             ok = item.p[0] == '{' ? take_histogram(&c, item) : take_float(&c, item);
         }

@@ -40,21 +40,11 @@ struct script_querier {
     struct script_store *st;
 };
 
-static struct str store_key(struct arena *a, struct labels ls)
-{
-    struct buf b = { 0 };
-    for (size_t i = 0; i < ls.n; i++) {
-        buf_str(&b, ls.v[i].name);
-        buf_byte(&b, '\xff');
-        buf_str(&b, ls.v[i].value);
-        buf_byte(&b, '\xff');
-    }
-    return arena_str_take(a, &b);
-}
-
 struct script_series *script_store_series(struct script_store *st, struct labels ls)
 {
-    struct str key = store_key(&st->arena, ls);
+    struct buf b = { 0 };
+    labels_write_prometheus(&b, ls);
+    struct str key = arena_str_take(&st->arena, &b);
     struct script_series *s = map_get(&st->by_key, key);
     if (s)
         return s;

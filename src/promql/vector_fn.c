@@ -45,12 +45,20 @@ struct elements {
     const struct frame *f;
     element_fn *fn;
     double (*math)(double);
-    int which;
+    int which;        /* of date_names */
+    const char *name; /* of the function of histograms */
     const double *a, *b;
     struct uniqueness unique;
     column_emit *emit;
     void *arg;
 };
+
+static bool pass_on(struct elements *e, struct column *c)
+{
+    c->h = NULL;
+    column_drop_name(e->ev, c);
+    return uniqueness_check(e->ev, &e->unique, c, e->f->n) && e->emit(e->arg, c);
+}
 
 static bool element_one(void *arg, struct column *c)
 {
@@ -64,19 +72,7 @@ static bool element_one(void *arg, struct column *c)
             c->kind[i] = CELL_NONE;
         }
     }
-    if (!cells)
-        return true;
-    c->h = NULL;
-    column_drop_name(e->ev, c);
-    return uniqueness_check(e->ev, &e->unique, c, n) && e->emit(e->arg, c);
-}
-
-static bool elements_run(struct elements *e, const struct promql_node *operand)
-{
-    e->unique.armed = !e->ev->delayed && names_may_differ(operand);
-    bool ok = eval_vector(e->ev, e->f, operand, element_one, e);
-    uniqueness_deinit(&e->unique);
-    return ok;
+    return !cells || pass_on(e, c);
 }
 
 static double element_math(const struct elements *e, size_t i, double v)
@@ -87,7 +83,7 @@ static double element_math(const struct elements *e, size_t i, double v)
 bool fn_math(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
     struct elements e = { .ev = ev, .f = f, .fn = element_math, .math = n->u.call.fn->math, .emit = emit, .arg = arg };
-    return elements_run(&e, n->u.call.args[0]);
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
 }
 
 static double element_round(const struct elements *e, size_t i, double v)
@@ -100,7 +96,7 @@ bool fn_round(struct eval *ev, const struct frame *f, const struct promql_node *
     struct elements e = { .ev = ev, .f = f, .fn = element_round, .emit = emit, .arg = arg };
     if (n->u.call.args_count > 1 && !(e.a = eval_scalar_new(ev, f, n->u.call.args[1])))
         return false;
-    return elements_run(&e, n->u.call.args[0]);
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
 }
 
 static double element_clamp(const struct elements *e, size_t i, double v)
@@ -125,10 +121,7 @@ static bool clamp(struct eval *ev, const struct frame *f, const struct promql_no
         return false;
     if (max && !(e.b = eval_scalar_new(ev, f, n->u.call.args[max])))
         return false;
-    e.unique.armed = !ev->delayed && names_may_differ(n->u.call.args[0]);
-    bool ok = eval_vector(ev, f, n->u.call.args[0], clamp_one, &e);
-    uniqueness_deinit(&e.unique);
-    return ok;
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, clamp_one, &e);
 }
 bool fn_clamp(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
@@ -150,14 +143,12 @@ static const char *const date_names[] = { "days_in_month", "day_of_month", "day_
 
 static double date_part(int which, double v)
 {
-    static const int days[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
     if (!(fabs(v) < 1e17))
         return F64_NAN;
     struct civil c;
     civil_from_unix((int64_t)v, 0, 0, &c);
-    bool leap = (c.year % 4 == 0 && c.year % 100 != 0) || c.year % 400 == 0;
     switch (which) {
-    case 0: return days[c.month - 1] + (c.month == 2 && leap);
+    case 0: return days_in_month(c.year, c.month);
     case 1: return c.day;
     case 2: return c.weekday;
     case 3: return c.yearday;
@@ -178,7 +169,7 @@ bool fn_date(struct eval *ev, const struct frame *f, const struct promql_node *n
     while (strcmp(date_names[e.which], n->u.call.fn->name) != 0)
         e.which++;
     if (n->u.call.args_count)
-        return elements_run(&e, n->u.call.args[0]);
+        return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, element_one, &e);
     struct column *c = column_new(ev, f->n);
     if (!c)
         return false;
@@ -227,28 +218,24 @@ bool fn_min_max_of(struct eval *ev, const struct frame *f, const struct promql_n
 }
 
 /* On a selector the planner has made it yield times; elsewhere it is the step's time. */
-struct stamps {
-    struct elements e;
-    bool direct;
-};
-static bool stamp_one(void *arg, struct column *c)
+static bool stamp_selected(void *arg, struct column *c)
 {
-    struct stamps *s = arg;
-    for (size_t i = 0; i < s->e.f->n; i++)
-        if (!s->direct && c->kind[i] != CELL_NONE)
-            column_set(c, i, (double)frame_time(s->e.f, i) / 1000);
-    c->h = NULL;
-    column_drop_name(s->e.ev, c);
-    return uniqueness_check(s->e.ev, &s->e.unique, c, s->e.f->n) && s->e.emit(s->e.arg, c);
+    return pass_on(arg, c);
+}
+
+static bool stamp_steps(void *arg, struct column *c)
+{
+    struct elements *e = arg;
+    for (size_t i = 0; i < e->f->n; i++)
+        if (c->kind[i] != CELL_NONE)
+            column_set(c, i, (double)frame_time(e->f, i) / 1000);
+    return pass_on(e, c);
 }
 bool fn_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
     const struct promql_node *operand = promql_unparen(n->u.call.args[0]);
-    struct stamps s = { .e = { .ev = ev, .f = f, .emit = emit, .arg = arg }, .direct = operand->kind == NODE_SELECTOR };
-    s.e.unique.armed = !ev->delayed && names_may_differ(operand);
-    bool ok = eval_vector(ev, f, operand, stamp_one, &s);
-    uniqueness_deinit(&s.e.unique);
-    return ok;
+    struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg };
+    return eval_dropping_names(ev, f, operand, &e.unique, operand->kind == NODE_SELECTOR ? stamp_selected : stamp_steps, &e);
 }
 bool fn_start_timestamp(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
@@ -387,23 +374,13 @@ static bool mark_windows(void *arg, const struct range_series *s)
 bool fn_absent_over_time(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
     const struct promql_node *r = promql_unparen(n->u.call.args[0]);
-    bool sub = r->kind == NODE_SUBQUERY;
-    struct marks m = { .f = f, .any = eval_alloc(ev, f->n, 1) };
-    m.place = sub ? &r->u.subquery.place : &r->u.matrix.selector->u.selector.place;
-    m.range_ms = sub ? r->u.subquery.range.ms : r->u.matrix.range.ms;
-    if (m.place->anchored || m.place->smoothed)
-        return eval_fail(ev, "%s modifier can only be used with: %s - not with absent_over_time",
-                         m.place->anchored ? "anchored" : "smoothed",
-                         m.place->anchored ? "changes, delta, increase, rate, resets" : "delta, increase, rate");
-    return m.any && range_each(ev, f, r, mark_windows, &m) && emit_absent(ev, f, n, m.any, emit, arg);
+    struct marks m = { f, eval_alloc(ev, f->n, 1), range_place(r), range_length(r) };
+    return extended_check(ev, n->u.call.fn->name, m.place) && m.any && range_each(ev, f, r, mark_windows, &m) &&
+           emit_absent(ev, f, n, m.any, emit, arg);
 }
 
 /* ---- histograms: one number each ---- */
 
-struct moments {
-    struct elements e;
-    const char *name;
-};
 static double moment(const char *name, const struct float_histogram *h)
 {
     if (strcmp(name, "histogram_count") == 0)
@@ -417,9 +394,9 @@ static double moment(const char *name, const struct float_histogram *h)
 }
 static bool moment_one(void *arg, struct column *c)
 {
-    struct moments *m = arg;
-    struct eval *ev = m->e.ev;
-    size_t cells = 0, n = m->e.f->n;
+    struct elements *m = arg;
+    struct eval *ev = m->ev;
+    size_t cells = 0, n = m->f->n;
     for (size_t i = 0; i < n; i++) {
         bool is = c->kind[i] == CELL_HISTOGRAM;
         if (is)
@@ -435,15 +412,12 @@ static bool moment_one(void *arg, struct column *c)
         c->drop_name = true;
     else
         c->labels = labels_drop(ev, c->labels, STR("__name__"));
-    return uniqueness_check(ev, &m->e.unique, c, n) && m->e.emit(m->e.arg, c);
+    return uniqueness_check(ev, &m->unique, c, n) && m->emit(m->arg, c);
 }
 bool fn_histogram_value(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
-    struct moments m = { .e = { .ev = ev, .f = f, .emit = emit, .arg = arg }, .name = n->u.call.fn->name };
-    m.e.unique.armed = !ev->delayed && names_may_differ(n->u.call.args[0]);
-    bool ok = eval_vector(ev, f, n->u.call.args[0], moment_one, &m);
-    uniqueness_deinit(&m.e.unique);
-    return ok;
+    struct elements e = { .ev = ev, .f = f, .emit = emit, .arg = arg, .name = n->u.call.fn->name };
+    return eval_dropping_names(ev, f, n->u.call.args[0], &e.unique, moment_one, &e);
 }
 
 /* ---- quantiles and fractions: native histograms and groups of classic buckets ---- */
@@ -492,24 +466,13 @@ static bool add_bucket(struct bucket_groups *g, const struct column *c)
     bool range = false;
     if (le.n == 0 || (!num_parse_f64(le, &upper, &range) && !range)) {
         struct str metric = ev->delayed ? metric_name(c->labels) : STR_EMPTY;
-        struct buf b = { 0 };
-        go_quote(&b, le);
-        note_warning(ev, g->at, "bucket label \"le\" is missing or has a malformed value of %.*s%.*s",
-                     STR_ARG(buf_view(&b)), STR_ARG(note_metric(ev, metric)));
-        buf_deinit(&b);
+        note_warning(ev, g->at, "bucket label \"le\" is missing or has a malformed value of %s%.*s", note_quoted(ev, le),
+                     STR_ARG(note_metric(ev, metric)));
         return true;
     }
     struct bucket_group *b = bucket_group(g, c);
-    if (b->n == b->capacity) {
-        size_t capacity = b->capacity ? b->capacity * 2 : 16;
-        struct bucket_series *v = eval_alloc(ev, capacity, sizeof *v);
-        if (!v)
-            return false;
-        if (b->n)
-            memcpy(v, b->v, b->n * sizeof *v);
-        b->v = v;
-        b->capacity = capacity;
-    }
+    if (!(b->v = eval_grow(ev, b->v, b->n, &b->capacity, sizeof *b->v)))
+        return false;
     b->v[b->n++] = (struct bucket_series){ upper, c };
     return true;
 }
@@ -622,13 +585,8 @@ static void bucket_call_end(struct bucket_call *k)
 
 static void warn_quantile(struct eval *ev, const double *q, size_t n, uint32_t at)
 {
-    for (size_t i = 0; i < n; i++) {
-        if (q[i] >= 0 && q[i] <= 1)
-            continue;
-        struct buf b = { 0 };
-        note_warning(ev, at, "quantile value should be between 0 and 1, got %.*s", STR_ARG(note_number(&b, q[i])));
-        buf_deinit(&b);
-    }
+    for (size_t i = 0; i < n; i++)
+        note_bad_quantile(ev, at, q[i]);
 }
 
 static bool bucket_call_all(struct bucket_call *k, struct str label, struct str value)
@@ -658,8 +616,17 @@ static struct str quantile_label(struct eval *ev, double q)
     struct str s = buf_view(&b);
     if (!isnan(q) && !isinf(q) && str_find_byte(s, '.') == STR_NPOS && str_find_byte(s, 'e') == STR_NPOS)
         buf_c(&b, ".0");
-    s = arena_str_take(ev->a, &b);
-    return s;
+    return arena_str_take(ev->a, &b);
+}
+
+/* A copy with the cells of the steps [from, to) only. */
+static struct column *column_between(struct eval *ev, const struct column *whole, size_t n, size_t from, size_t to)
+{
+    struct column *c = column_keep(ev, whole, n);
+    for (size_t i = 0; c && i < n; i++)
+        if (i < from || i >= to)
+            c->kind[i] = CELL_NONE;
+    return c;
 }
 
 /* The label's text differs with the step's quantile; usually all steps have the same. */
@@ -678,24 +645,13 @@ static bool quantiles_one(struct bucket_call *k, struct str label, const double 
         if (!v)
             return false;
         for (size_t x = 0; x < cut.n; x++) {
-            struct column *c = column_keep(ev, cut.v[x].c, n);
-            if (!c)
+            v[x] = (struct bucket_series){ cut.v[x].upper, column_between(ev, cut.v[x].c, n, from, to) };
+            if (!v[x].c)
                 return false;
-            for (size_t s = 0; s < n; s++)
-                if (s < from || s >= to)
-                    c->kind[s] = CELL_NONE;
-            v[x] = (struct bucket_series){ cut.v[x].upper, c };
         }
         cut.v = v;
-        if (cut.native) {
-            struct column *c = column_keep(ev, cut.native, n);
-            if (!c)
-                return false;
-            for (size_t s = 0; s < n; s++)
-                if (s < from || s >= to)
-                    c->kind[s] = CELL_NONE;
-            cut.native = c;
-        }
+        if (cut.native && !(cut.native = column_between(ev, cut.native, n, from, to)))
+            return false;
         if (!bucket_group_emit(k, &cut, label, quantile_label(ev, q[from])))
             return false;
         from = to;

@@ -289,13 +289,10 @@ bool range_call_eval(struct eval *ev, const struct frame *f, const struct promql
             return false;
     }
     ASSERT(c.matrix);
-    bool sub = c.matrix->kind == NODE_SUBQUERY;
-    c.place = sub ? &c.matrix->u.subquery.place : &c.matrix->u.matrix.selector->u.selector.place;
-    c.range_ms = sub ? c.matrix->u.subquery.range.ms : c.matrix->u.matrix.range.ms;
-    if ((c.place->anchored || c.place->smoothed) && !extended_allowed(c.fn->name, c.place->anchored))
-        return eval_fail(ev, "%s modifier can only be used with: %s - not with %s",
-                         c.place->anchored ? "anchored" : "smoothed",
-                         c.place->anchored ? "changes, delta, increase, rate, resets" : "delta, increase, rate", c.fn->name);
+    c.place = range_place(c.matrix);
+    c.range_ms = range_length(c.matrix);
+    if (!extended_check(ev, c.fn->name, c.place))
+        return false;
     c.unique.armed = !ev->delayed && !c.fn->keeps_name && names_may_differ(c.matrix);
     c.out = column_new(ev, f->n);
     const void *outer = ev->keeps_nothing;
