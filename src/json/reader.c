@@ -504,6 +504,11 @@ bool jr_null(struct json_reader *r)
     return expect(r, JR_NULL) && take_literal(r, STR("null"));
 }
 
+bool jr_take_null(struct json_reader *r)
+{
+    return jr_peek(r) == JR_NULL && jr_null(r);
+}
+
 static size_t digits_end(const struct json_reader *r, size_t at)
 {
     while (at < r->text.n && ascii_is_digit(r->text.p[at]))

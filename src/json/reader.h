@@ -44,6 +44,7 @@ bool jr_element(struct json_reader *r);        /* true if there is a next elemen
 bool jr_str(struct json_reader *r, struct str *s); /* valid as long as the text and the arena */
 bool jr_bool(struct json_reader *r, bool *v);
 bool jr_null(struct json_reader *r);
+bool jr_take_null(struct json_reader *r); /* takes the next value if it is null; any other is no error */
 bool jr_number(struct json_reader *r, struct str *text); /* its text */
 bool jr_f64(struct json_reader *r, double *v);
 bool jr_i64(struct json_reader *r, int64_t *v);

@@ -189,6 +189,42 @@ void jw_kv(struct json_writer *w, struct str key, struct str value)
     w->need_comma = true;
 }
 
+void jw_kv_i64(struct json_writer *w, struct str key, int64_t v)
+{
+    jw_key(w, key);
+    jw_i64(w, v);
+}
+
+void jw_kv_u64(struct json_writer *w, struct str key, uint64_t v)
+{
+    jw_key(w, key);
+    jw_u64(w, v);
+}
+
+void jw_kv_f64(struct json_writer *w, struct str key, double v)
+{
+    jw_key(w, key);
+    jw_f64(w, v);
+}
+
+void jw_kv_bool(struct json_writer *w, struct str key, bool v)
+{
+    jw_key(w, key);
+    jw_bool(w, v);
+}
+
+void jw_key_array(struct json_writer *w, struct str key)
+{
+    jw_key(w, key);
+    jw_array(w);
+}
+
+void jw_key_object(struct json_writer *w, struct str key)
+{
+    jw_key(w, key);
+    jw_object(w);
+}
+
 void jw_time(struct json_writer *w, struct str key, struct wire_time t)
 {
     jw_key(w, key);

@@ -110,6 +110,19 @@ bool pb_next_any(struct pb_reader *r, struct pb_field *f)
     return false;
 }
 
+bool pb_last_fields(struct str message, struct pb_field *v, size_t n)
+{
+    struct pb_reader r;
+    struct pb_field f;
+    for (size_t i = 0; i < n; i++)
+        v[i] = (struct pb_field){ .bytes = STR_EMPTY };
+    pb_reader_init(&r, message);
+    while (pb_next(&r, &f))
+        if (f.number < n)
+            v[f.number] = f;
+    return !r.failed;
+}
+
 size_t pb_count(struct str message, uint32_t number)
 {
     struct pb_reader r;

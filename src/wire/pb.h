@@ -61,6 +61,20 @@ static inline bool pb_next(struct pb_reader *r, struct pb_field *f)
     return pb_next_any(r, f);
 }
 
+/* The next length-delimited field with this number; others are passed over. */
+static inline bool pb_next_bytes(struct pb_reader *r, uint32_t number, struct str *bytes)
+{
+    struct pb_field f;
+    while (pb_next(r, &f))
+        if (f.number == number && f.type == PB_LEN) {
+            *bytes = f.bytes;
+            return true;
+        }
+    return false;
+}
+
+/* For messages without lists: v[k] is the last field with number k, or zero and empty. False: damage; v has what came before. */
+bool pb_last_fields(struct str message, struct pb_field *v, size_t n);
 size_t pb_count(struct str message, uint32_t number); /* how many fields with this number it has, before the first that is damaged */
 
 /* The value in the field's declared type. */
