@@ -2,6 +2,7 @@
  * show up in the status API. Pure; GOSSIP_ADDR_TEXT_MAX covers the longest "[v6]:port". */
 #include "gossip/gossip.h"
 
+#include "base/bytes.h"
 #include "base/num.h"
 #include "http/ip.h"
 
@@ -13,10 +14,7 @@ bool gossip_addr_eq(struct gossip_addr a, struct gossip_addr b)
 struct gossip_addr gossip_addr_v4(uint32_t ip, uint16_t port)
 {
     struct gossip_addr a = { .ip_bytes = 4, .port = port };
-    a.ip[0] = (uint8_t)(ip >> 24);
-    a.ip[1] = (uint8_t)(ip >> 16);
-    a.ip[2] = (uint8_t)(ip >> 8);
-    a.ip[3] = (uint8_t)ip;
+    put_be32(a.ip, ip);
     return a;
 }
 

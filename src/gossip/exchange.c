@@ -88,12 +88,6 @@ void exchange_deinit(struct gossip *g)
     map64_deinit(&g->streams);
 }
 
-static void end_effect(struct gossip *g, struct stream *s, enum gossip_effect_kind kind)
-{
-    struct gossip_effect *e = effect_add(g, kind);
-    e->stream = s->id;
-}
-
 /* The last push/pull of a GOSSIP_COMPARE tells whoever waits for it. */
 static void compared(struct gossip *g, uint64_t tag)
 {
@@ -113,25 +107,16 @@ static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
     struct blob *b = s->blob;
     int64_t ms = g->now.ms - s->start.ms;
     uint64_t compare = s->role == STREAM_PUSH_PULL && !s->join ? s->tag : 0;
-    switch (s->role) {
-    case STREAM_ACCEPTED:
-    case STREAM_USER:
-        break;
-    case STREAM_PUSH_PULL:
-        if (s->join) {
-            struct gossip_effect *e = effect_add(g, GOSSIP_JOINED);
-            e->tag = s->tag;
-            e->ok = ok;
-            e->addr = s->addr;
-            e->bytes = effect_bytes(g, why);
-        } else if (!ok) {
-            effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s", STR_ARG(gossip_addr_text(s->addr, text)),
-                       STR_ARG(why));
-        }
-        break;
-    case STREAM_PING:
+    if (s->role == STREAM_PING) {
         probe_tcp_result(g, s->id, ok);
-        break;
+    } else if (s->role == STREAM_PUSH_PULL && s->join) {
+        struct gossip_effect *e = effect_add(g, GOSSIP_JOINED);
+        e->tag = s->tag;
+        e->ok = ok;
+        e->addr = s->addr;
+        e->bytes = effect_bytes(g, why);
+    } else if (s->role == STREAM_PUSH_PULL && !ok) {
+        effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s", STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
     }
     s->blob = NULL;
     stream_free(g, s);
@@ -145,13 +130,13 @@ static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
 /* In order: what was written still goes out. */
 static void close_stream(struct gossip *g, struct stream *s)
 {
-    end_effect(g, s, GOSSIP_CLOSE);
+    effect_add(g, GOSSIP_CLOSE)->stream = s->id;
     finish(g, s, true, STR_EMPTY);
 }
 
 static void fail(struct gossip *g, struct stream *s, struct str why)
 {
-    end_effect(g, s, GOSSIP_ABORT);
+    effect_add(g, GOSSIP_ABORT)->stream = s->id;
     finish(g, s, false, why);
 }
 
@@ -170,7 +155,7 @@ void exchange_abort(struct gossip *g, uint64_t id)
     struct stream *s = map64_get(&g->streams, id);
     if (!s)
         return;
-    end_effect(g, s, GOSSIP_ABORT);
+    effect_add(g, GOSSIP_ABORT)->stream = s->id;
     stream_free(g, s);
 }
 
@@ -185,11 +170,10 @@ void exchange_forget_node(struct gossip *g, const struct node *n)
 static void write_plain(struct gossip *g, struct stream *s, struct str plain)
 {
     struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
-    struct buf *out = &g->out->bytes;
-    size_t at = out->n;
-    stream_seal(&g->seal, &g->scratch, out, plain, s->role != STREAM_ACCEPTED);
+    struct buf sealed = { 0 };
+    stream_seal(&g->seal, &g->scratch, &sealed, plain, s->role != STREAM_ACCEPTED);
     e->stream = s->id;
-    e->bytes = (struct str){ (const char *)(uintptr_t)at, out->n - at };
+    e->bytes = arena_str_take(&g->out->bytes, &sealed);
 }
 
 /* ---- push/pull ---------------------------------------------------------------------------------------------------------- */
@@ -310,9 +294,10 @@ void exchange_heal(struct gossip *g, const struct node *n)
     push_pull_with(g, n->addr, false, 0);
 }
 
+/* tocsin NULL: of either kind. */
 static bool kind_alive(const struct gossip *g, const struct node *n, const void *tocsin)
 {
-    return n != g->self && n->state == GOSSIP_ALIVE && n->tocsin == *(const bool *)tocsin;
+    return n != g->self && n->state == GOSSIP_ALIVE && (!tocsin || n->tocsin == *(const bool *)tocsin);
 }
 
 static bool comparing_with(const struct gossip *g, struct gossip_addr to)
@@ -336,12 +321,6 @@ void exchange_compare(struct gossip *g, uint64_t tag)
     compared(g, tag); /* if there was nobody */
 }
 
-static bool other_alive(const struct gossip *g, const struct node *n, const void *arg)
-{
-    (void)arg;
-    return n != g->self && n->state == GOSSIP_ALIVE;
-}
-
 static int64_t push_pull_interval(const struct gossip *g)
 {
     int64_t mult = 1;
@@ -354,7 +333,7 @@ static void push_pull_tick(struct gossip *g, struct gtimer *t)
 {
     struct node *n;
     gtimer_in(&g->timers, t, g->now, push_pull_interval(g));
-    if (members_pick(g, 1, other_alive, NULL, &n) == 1)
+    if (members_pick(g, 1, kind_alive, NULL, &n) == 1)
         push_pull_with(g, n->addr, false, 0);
 }
 
@@ -400,8 +379,7 @@ static void write_ping(struct gossip *g, struct stream *s)
                              .source_addr = ip,
                              .source_port = g->self->addr.port,
                              .source_node = g->config.name };
-    buf_reset(&g->message);
-    msg_ping_encode(&g->message, &ping);
+    msg_ping_encode(new_message(g), &ping);
     write_plain(g, s, buf_view(&g->message));
 }
 
@@ -482,8 +460,7 @@ static void answer_ping(struct gossip *g, struct stream *s)
         (ping.node.n != 0 && !str_eq(ping.node, g->config.name)))
         return;
     struct msg_ack ack = { .seq = ping.seq, .payload_nil = true };
-    buf_reset(&g->message);
-    msg_ack_encode(&g->message, &ack);
+    msg_ack_encode(new_message(g), &ack);
     write_plain(g, s, buf_view(&g->message));
 }
 
@@ -550,8 +527,7 @@ static void ping_done(struct gossip *g, struct stream *s)
 
 static void answer_err(struct gossip *g, struct stream *s, const char *why)
 {
-    buf_reset(&g->message);
-    msg_err_encode(&g->message, str_c(why));
+    msg_err_encode(new_message(g), str_c(why));
     write_plain(g, s, buf_view(&g->message));
 }
 

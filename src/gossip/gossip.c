@@ -45,30 +45,16 @@ static void queue_finished(void *arg, struct queue_item *item)
         leave_done(arg);
 }
 
-static struct str copy(struct str s)
-{
-    return s.n == 0 ? STR_EMPTY : str_of(mem_dup(s.p, s.n), s.n);
-}
-
-static void copy_free(struct str s)
-{
-    union {
-        const char *in;
-        char *out;
-    } p = { .in = s.p }; /* made by copy() */
-    if (s.n != 0)
-        mem_free(p.out);
-}
-
 struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats, struct err *err)
 {
     if (!config_check(config, err))
         return NULL;
     struct gossip *g = MEM_NEW(struct gossip);
     g->config = *config;
-    g->config.name = copy(config->name);
-    g->config.meta = copy(config->meta);
-    g->config.label = copy(config->label);
+    arena_init(&g->texts, ARENA_NO_LIMIT);
+    g->config.name = arena_str(&g->texts, config->name);
+    g->config.meta = arena_str(&g->texts, config->meta);
+    g->config.label = arena_str(&g->texts, config->label);
     g->stats = stats;
     g->seal = (struct seal){ .label = g->config.label,
                              .keyring = config->keyring,
@@ -104,9 +90,7 @@ void gossip_free(struct gossip *g)
     buf_deinit(&g->packet);
     buf_deinit(&g->body);
     gossip_keyring_free(g->seal.keyring);
-    copy_free(g->config.name);
-    copy_free(g->config.meta);
-    copy_free(g->config.label);
+    arena_deinit(&g->texts);
     mem_free(g);
 }
 
@@ -206,7 +190,9 @@ void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev, s
     g->now = now;
     g->logs = 0;
     g->sliced = false;
-    out_begin(g, out);
+    g->out = out;
+    if (out->bytes.limit_bytes == 0) /* the caller's struct begins zeroed */
+        arena_init(&out->bytes, ARENA_NO_LIMIT);
     if (ev->kind == GOSSIP_START)
         start(g);
     if (g->started || ev->kind == GOSSIP_KEYRING)
@@ -219,7 +205,7 @@ void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev, s
     if (g->started)
         spread_arm(g);
     ASSERT_SLOW(consistent(g));
-    out_end(g);
+    g->out = NULL;
 }
 
 mono_ms gossip_deadline(const struct gossip *g)

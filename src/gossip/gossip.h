@@ -18,6 +18,7 @@
 #ifndef TOCSIN_GOSSIP_GOSSIP_H
 #define TOCSIN_GOSSIP_GOSSIP_H
 
+#include "base/arena.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/err.h"
@@ -170,7 +171,7 @@ struct gossip_effect {
 struct gossip_out {
     struct gossip_effect *effects;
     size_t count, capacity;
-    struct buf bytes; /* what effects point into */
+    struct arena bytes; /* what effects point into */
 };
 void gossip_out_reset(struct gossip_out *out); /* keeps capacity */
 void gossip_out_deinit(struct gossip_out *out);

@@ -15,6 +15,7 @@
 #include "gossip/packet_int.h"
 #include "gossip/queue_int.h"
 
+#include "base/arena.h"
 #include "base/heap.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -198,7 +199,8 @@ struct fresh_list {
 /* ---- the mesh -------------------------------------------------------------------------------------------------------- */
 
 struct gossip {
-    struct gossip_config config; /* texts are copies */
+    struct gossip_config config; /* its texts are copies, in `texts` */
+    struct arena texts;
     struct gossip_stats *stats;
     struct seal seal;
     struct rng rng;
@@ -248,11 +250,15 @@ struct gossip {
     struct buf message, packet, body; /* scratch */
 };
 
+static inline struct buf *new_message(struct gossip *g)
+{
+    buf_reset(&g->message);
+    return &g->message;
+}
+
 /* out.c */
-void out_begin(struct gossip *g, struct gossip_out *out);
-void out_end(struct gossip *g);
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
-struct str effect_bytes(struct gossip *g, struct str s);
+struct str effect_bytes(struct gossip *g, struct str s); /* a copy that lives as long as the effects */
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* members.c */
@@ -307,7 +313,7 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
 /* A message by packet, with what the queues have piggybacked if there is room. */
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback);
 /* `plain` as a packet to a node, CRC if it reads that. */
-void spread_send_plain(struct gossip *g, struct gossip_addr to, struct str plain, bool crc);
+void spread_send_parts(struct gossip *g, struct gossip_addr to, bool crc); /* g->parts, and nothing of the queues */
 void spread_broadcast(struct gossip *g, struct str key, struct str data, bool relay);
 void spread_direct(struct gossip *g, struct str name, struct str key, struct str data);
 void spread_user(struct gossip *g, struct gossip_addr from, struct str payload); /* a Part arrived */

@@ -50,22 +50,16 @@ const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);
 
 #define PAUSE_MS 1000 /* a timer that comes so late says that the process was stopped */
 
-enum io_mail_kind { MAIL_BROADCAST, MAIL_RELAY, MAIL_SEND, MAIL_STATE, MAIL_COMPARE, MAIL_LEAVE, MAIL_KEYRING, MAIL_TLS };
-
 struct io_mail {
     struct mail mail;
-    enum io_mail_kind kind;
-    uint64_t tag;
-    struct str name, key, bytes; /* behind the struct, but for a state's bytes */
+    struct gossip_event event; /* its texts are behind the struct, but for a state; its keyring is owned */
     struct buf state;
-    struct gossip_keyring *keyring;
-    struct tls_client *client;
+    struct tls_client *client; /* not NULL: these two instead of an event */
     struct tls_server *server;
 };
 
 struct lookup { /* a name that is being looked up */
     struct gossip_io *io;
-    struct lookup *next, *prev;
     struct dns_lookup *handle;
     uint64_t peer_tag;
     bool join; /* then join every address, and answer once */
@@ -89,7 +83,7 @@ struct gossip_io {
     struct loop_timer timer;
     struct gossip_out out;
     struct peer_out peer_out;
-    struct lookup *lookups;
+    struct map64 lookups;    /* by peer tag */
     struct map64 name_joins; /* by gossip tag */
     uint64_t next_name_join;
     int64_t resolve_timeout_ms;
@@ -165,15 +159,8 @@ static void on_timer(void *arg)
 static void say(enum log_level level, struct str text)
 {
     char line[512];
-    size_t n = text.n < sizeof line - 1 ? text.n : sizeof line - 1;
-    memcpy(line, text.p, n);
-    line[n] = '\0';
+    snprintf(line, sizeof line, "%.*s", STR_ARG(text));
     LOG_AT(level, line, LOG_CSTR("component", "cluster"));
-}
-
-static void begin_event(struct gossip_io *io)
-{
-    io->depth++;
 }
 
 static void end_event(struct gossip_io *io)
@@ -206,22 +193,17 @@ static void tell_member(struct gossip_io *io, const struct gossip_effect *e)
 static void join_answer(struct gossip_io *io, uint64_t tag, bool ok, struct str why)
 {
     struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = tag, .ok = ok, .bytes = why };
-    struct name_join *j = map64_get(&io->name_joins, tag);
+    struct name_join *j = map64_remove(&io->name_joins, tag);
     if (j) {
-        map64_remove(&io->name_joins, tag);
         j->ok = j->ok || ok;
         if (!ok)
             snprintf(j->why, sizeof j->why, "%.*s", (int)(why.n < 150 ? why.n : 150), why.p);
         if (--j->waiting > 0)
             return;
-        ev.tag = j->peer_tag;
-        ev.ok = j->ok;
-        ev.bytes = str_c(j->why);
-        peer_do(io, &ev);
-        mem_free(j);
-        return;
+        ev = (struct peer_event){ .kind = PEER_JOIN_RESULT, .tag = j->peer_tag, .ok = j->ok, .bytes = str_c(j->why) };
     }
     peer_do(io, &ev);
+    mem_free(j);
 }
 
 static void perform(struct gossip_io *io, const struct gossip_effect *e)
@@ -277,7 +259,7 @@ static void perform(struct gossip_io *io, const struct gossip_effect *e)
 static void gossip_do(struct gossip_io *io, const struct gossip_event *ev)
 {
     struct gossip_out out = io->out; /* I1 */
-    begin_event(io);
+    io->depth++;
     io->out = (struct gossip_out){ 0 };
     gossip_out_reset(&out);
     gossip_step(io->gossip, loop_now(io->loop), ev, &out);
@@ -290,17 +272,6 @@ static void gossip_do(struct gossip_io *io, const struct gossip_event *ev)
 }
 
 /* ---- names ------------------------------------------------------------------------------------------------------------------ */
-
-static void lookup_free(struct lookup *l)
-{
-    if (l->prev)
-        l->prev->next = l->next;
-    else
-        l->io->lookups = l->next;
-    if (l->next)
-        l->next->prev = l->prev;
-    mem_free(l);
-}
 
 static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossip_addr *addrs, size_t count, struct str why)
 {
@@ -336,7 +307,7 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
         memcpy(found[n].ip, addrs[n].ip.b, addrs[n].ip.n);
     }
     struct str why = ok ? STR_EMPTY : err_text(err);
-    lookup_free(l);
+    mem_free(map64_remove(&io->lookups, tag));
     if (join) {
         join_all(io, tag, found, n, why);
     } else {
@@ -349,13 +320,8 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
 static void look_up(struct gossip_io *io, const struct peer_effect *e, bool join)
 {
     struct lookup *l = MEM_NEW(struct lookup);
-    l->io = io;
-    l->peer_tag = e->tag;
-    l->join = join;
-    l->next = io->lookups;
-    if (io->lookups)
-        io->lookups->prev = l;
-    io->lookups = l;
+    *l = (struct lookup){ .io = io, .peer_tag = e->tag, .join = join };
+    map64_put(&io->lookups, e->tag, l);
     l->handle = dns_resolve(io->dns, e->host, e->port, mono_add(loop_now(io->loop), io->resolve_timeout_ms), on_resolved, l);
 }
 
@@ -375,25 +341,21 @@ static void perform_peer(struct gossip_io *io, const struct peer_effect *e)
 {
     switch (e->kind) {
     case PEER_RESOLVE:
-        look_up(io, e, false);
+    case PEER_JOIN_NAME:
+        look_up(io, e, e->kind == PEER_JOIN_NAME);
         break;
     case PEER_JOIN: {
         struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = e->addr, .tag = e->tag };
         gossip_do(io, &ev);
         break;
     }
-    case PEER_JOIN_NAME:
-        look_up(io, e, true);
-        break;
     case PEER_STARTED:
-        tell_started(io, STR_EMPTY);
+    case PEER_FATAL:
+        tell_started(io, e->bytes);
         break;
     case PEER_READY:
     case PEER_CHANGED:
         io->view_due = true; /* I4 */
-        break;
-    case PEER_FATAL:
-        tell_started(io, e->bytes);
         break;
     case PEER_LOG:
         say(e->level, e->bytes);
@@ -404,7 +366,7 @@ static void perform_peer(struct gossip_io *io, const struct peer_effect *e)
 static void peer_do(struct gossip_io *io, const struct peer_event *ev)
 {
     struct peer_out out = io->peer_out; /* I1 */
-    begin_event(io);
+    io->depth++;
     io->peer_out = (struct peer_out){ 0 };
     peer_out_reset(&out);
     peer_step(io->peer, loop_now(io->loop), ev, &out);
@@ -417,19 +379,7 @@ static void peer_do(struct gossip_io *io, const struct peer_event *ev)
 
 /* ---- from the transport ------------------------------------------------------------------------------------------------------ */
 
-static void on_packet(void *arg, struct gossip_addr from, struct str bytes)
-{
-    struct gossip_event ev = { .kind = GOSSIP_PACKET, .addr = from, .bytes = bytes };
-    gossip_do(arg, &ev);
-}
-
-static void on_packet_failed(void *arg, struct gossip_addr to)
-{
-    struct gossip_event ev = { .kind = GOSSIP_PACKET_FAILED, .addr = to };
-    gossip_do(arg, &ev);
-}
-
-static void on_stream(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr, struct str bytes)
+static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr, struct str bytes)
 {
     struct gossip_event ev = { .kind = kind, .stream = stream, .addr = addr, .bytes = bytes };
     gossip_do(arg, &ev);
@@ -440,7 +390,7 @@ static void on_stream(void *arg, enum gossip_event_kind kind, uint64_t stream, s
 static void mail_free(struct io_mail *m)
 {
     buf_deinit(&m->state);
-    gossip_keyring_free(m->keyring);
+    gossip_keyring_free(m->event.keyring);
     if (m->client) {
         tls_client_release(m->client);
         tls_server_release(m->server);
@@ -448,74 +398,29 @@ static void mail_free(struct io_mail *m)
     mem_free(m);
 }
 
-static void leave(struct gossip_io *io)
-{
-    struct peer_event pev = { .kind = PEER_STOP };
-    peer_do(io, &pev);
-    struct gossip_event ev = { .kind = GOSSIP_LEAVE };
-    gossip_do(io, &ev);
-}
-
 static void on_mail(void *arg, struct mail *mail)
 {
     struct gossip_io *io = arg;
     struct io_mail *m = container_of(mail, struct io_mail, mail);
-    struct gossip_event ev = { .key = m->key, .name = m->name, .bytes = m->bytes, .tag = m->tag };
-    if (io->closing) { /* I3 */
-        mail_free(m);
-        return;
-    }
-    switch (m->kind) {
-    case MAIL_BROADCAST:
-    case MAIL_RELAY:
-        ev.kind = GOSSIP_BROADCAST;
-        ev.relay = m->kind == MAIL_RELAY;
-        gossip_do(io, &ev);
-        break;
-    case MAIL_SEND:
-        ev.kind = GOSSIP_SEND;
-        gossip_do(io, &ev);
-        break;
-    case MAIL_STATE:
-        ev.kind = GOSSIP_STATE;
-        ev.bytes = buf_view(&m->state);
-        gossip_do(io, &ev);
-        break;
-    case MAIL_COMPARE:
-        ev.kind = GOSSIP_COMPARE;
-        ev.tag = m->tag;
-        gossip_do(io, &ev);
-        break;
-    case MAIL_LEAVE:
-        leave(io);
-        break;
-    case MAIL_KEYRING:
-        ev.kind = GOSSIP_KEYRING;
-        ev.keyring = m->keyring;
-        m->keyring = NULL;
-        gossip_do(io, &ev);
-        break;
-    case MAIL_TLS:
+    if (!io->closing && m->client) {
         transport_set_tls(io->transport, m->client, m->server);
-        break;
+    } else if (!io->closing) { /* I3 */
+        if (m->event.kind == GOSSIP_LEAVE)
+            peer_do(io, &(struct peer_event){ .kind = PEER_STOP });
+        gossip_do(io, &m->event);
+        m->event.keyring = NULL; /* the core has taken it */
     }
     mail_free(m);
 }
 
-static struct io_mail *mail_new(enum io_mail_kind kind, struct str name, struct str key, struct str bytes)
+static struct io_mail *mail_new(struct gossip_event ev)
 {
-    struct io_mail *m = mem_alloc(sizeof *m + name.n + key.n + bytes.n);
+    struct io_mail *m = mem_alloc(sizeof *m + ev.name.n + ev.key.n + ev.bytes.n);
+    struct str *const texts[] = { &m->event.name, &m->event.key, &m->event.bytes };
     char *p = (char *)(m + 1);
-    m->kind = kind;
-    m->name = str_of(p, name.n);
-    m->key = str_of(p + name.n, key.n);
-    m->bytes = str_of(p + name.n + key.n, bytes.n);
-    if (name.n)
-        memcpy(p, name.p, name.n);
-    if (key.n)
-        memcpy(p + name.n, key.p, key.n);
-    if (bytes.n)
-        memcpy(p + name.n + key.n, bytes.p, bytes.n);
+    m->event = ev;
+    for (size_t i = 0; i < ARRAY_LEN(texts); p += texts[i++]->n)
+        texts[i]->p = texts[i]->n ? memcpy(p, texts[i]->p, texts[i]->n) : p;
     return m;
 }
 
@@ -529,18 +434,18 @@ static bool post(struct gossip_io *io, struct io_mail *m)
 
 bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes, bool relay)
 {
-    return post(io, mail_new(relay ? MAIL_RELAY : MAIL_BROADCAST, STR_EMPTY, key, bytes));
+    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes, .relay = relay }));
 }
 
 bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struct str bytes)
 {
-    return post(io, mail_new(MAIL_SEND, name, key, bytes));
+    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
 }
 
 void gossip_io_state_take(struct gossip_io *io, uint64_t tag, struct buf *state)
 {
-    struct io_mail *m = mail_new(MAIL_STATE, STR_EMPTY, STR_EMPTY, STR_EMPTY);
-    m->tag = tag;
+    struct io_mail *m = mail_new((struct gossip_event){ .kind = GOSSIP_STATE, .tag = tag });
+    m->event.bytes = buf_view(state);
     m->state = *state;
     *state = (struct buf){ 0 };
     if (!mailbox_post_answer(io->mailbox, &m->mail)) /* I2: only when all is being closed */
@@ -549,30 +454,26 @@ void gossip_io_state_take(struct gossip_io *io, uint64_t tag, struct buf *state)
 
 bool gossip_io_compare(struct gossip_io *io, uint64_t tag)
 {
-    struct io_mail *m = mail_new(MAIL_COMPARE, STR_EMPTY, STR_EMPTY, STR_EMPTY);
-    m->tag = tag;
-    return post(io, m);
+    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = tag }));
 }
 
 bool gossip_io_leave(struct gossip_io *io)
 {
-    return post(io, mail_new(MAIL_LEAVE, STR_EMPTY, STR_EMPTY, STR_EMPTY));
+    return post(io, mail_new((struct gossip_event){ .kind = GOSSIP_LEAVE }));
 }
 
 bool gossip_io_set_keyring(struct gossip_io *io, struct gossip_keyring *keyring)
 {
-    struct io_mail *m = mail_new(MAIL_KEYRING, STR_EMPTY, STR_EMPTY, STR_EMPTY);
-    m->keyring = keyring;
+    struct io_mail *m = mail_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
     if (mailbox_post(io->mailbox, &m->mail))
         return true;
-    m->keyring = NULL; /* stays the caller's */
-    mail_free(m);
+    mem_free(m); /* the keyring stays the caller's */
     return false;
 }
 
 bool gossip_io_set_tls(struct gossip_io *io, struct tls_client *client, struct tls_server *server)
 {
-    struct io_mail *m = mail_new(MAIL_TLS, STR_EMPTY, STR_EMPTY, STR_EMPTY);
+    struct io_mail *m = MEM_NEW(struct io_mail);
     m->client = tls_client_retain(client);
     m->server = tls_server_retain(server);
     return post(io, m);
@@ -632,11 +533,8 @@ static bool choose_advertise(const struct gossip_io_options *o, struct gossip_ad
 {
     struct ip ip = ip_of(bound);
     uint16_t port = 0;
-    if (o->advertise.n > 0 && !port_alone(o->advertise, &port)) {
-        if (!gossip_addr_parse(o->advertise, out))
-            return err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(o->advertise));
-        return true;
-    }
+    if (o->advertise.n > 0 && !port_alone(o->advertise, &port))
+        return gossip_addr_parse(o->advertise, out) || err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(o->advertise));
     if (port)
         bound.port = port;
     *out = bound;
@@ -735,7 +633,7 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
     struct gossip_io *io = MEM_NEW(struct gossip_io);
     atomic_init(&io->expected_ms, INT64_MAX);
     struct gossip_keyring *keyring = o->keyring;
-    struct gossip_addr bind, bound;
+    struct gossip_addr bind;
     io->loop = o->loop;
     io->events = o->events;
     io->resolve_timeout_ms = o->resolve_timeout_ms;
@@ -750,20 +648,17 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
         .tls_server = o->tls_server,
         .timeout_ms = o->tcp_timeout_ms,
         .stats = o->io_stats,
-        .packet = on_packet,
-        .packet_failed = on_packet_failed,
-        .stream = on_stream,
+        .event = on_transport,
         .arg = io,
     };
     io->transport = transport_open(&t, err);
     if (!io->transport)
         goto bad;
-    bound = bind;
-    bound.port = transport_address(io->transport).port;
-    if (!choose_advertise(o, bound, &io->advertised, err))
+    bind.port = transport_address(io->transport).port;
+    if (!choose_advertise(o, bind, &io->advertised, err))
         goto bad;
     if (io->advertised.port == 0)
-        io->advertised.port = bound.port;
+        io->advertised.port = bind.port;
     warn_of_loopback(io, o);
     if (!open_cores(io, o, &keyring, err))
         goto bad;
@@ -797,18 +692,19 @@ void gossip_io_free(struct gossip_io *io)
         mailbox_close(io->mailbox);
         mailbox_free(io->mailbox);
     }
-    while (io->lookups) {
-        dns_cancel(io->lookups->handle);
-        lookup_free(io->lookups);
+    struct lookup *l;
+    for (size_t at = 0; (l = map64_next(&io->lookups, &at)) != NULL;) {
+        dns_cancel(l->handle);
+        mem_free(l);
     }
+    map64_deinit(&io->lookups);
     if (io->dns)
         dns_free(io->dns);
     transport_free(io->transport);
-    for (size_t at = 0; map64_next(&io->name_joins, &at) != NULL;) {
-        struct name_join *j = map64_get(&io->name_joins, map64_key_at(&io->name_joins, at));
+    struct name_join *j;
+    for (size_t at = 0; (j = map64_next(&io->name_joins, &at)) != NULL;)
         if (--j->waiting == 0)
             mem_free(j);
-    }
     map64_deinit(&io->name_joins);
     gossip_free(io->gossip);
     peer_free(io->peer);

@@ -67,15 +67,10 @@ static void set_meta(struct gossip *g, struct node *n, struct str meta)
     const char *shared = g->config.meta.p;
     if (n->meta != shared)
         mem_free(n->meta);
-    if (str_eq(meta, g->config.meta)) {
-        union {
-            const char *in;
-            char *out;
-        } same = { .in = shared }; /* never written through: set_meta and node_free compare it first */
-        n->meta = same.out;
-    } else {
+    if (str_eq(meta, g->config.meta))
+        n->meta = (char *)(uintptr_t)shared; /* never written through: set_meta and node_free compare it first */
+    else
         n->meta = meta.n != 0 ? mem_dup(meta.p, meta.n) : NULL;
-    }
     n->meta_bytes = (uint16_t)meta.n;
     n->tocsin = is_tocsin(meta);
 }
@@ -154,12 +149,6 @@ static void emit(struct gossip *g, enum gossip_effect_kind kind, const struct no
     e->is_self = n == g->self;
 }
 
-static void broadcast(struct gossip *g, struct str about, struct buf *message, bool notify)
-{
-    struct queue_item *item = queue_put(&g->membership, about, STR_EMPTY, buf_view(message));
-    item->notify = notify;
-}
-
 static void broadcast_alive(struct gossip *g, const struct node *n)
 {
     struct msg_alive m = {
@@ -170,16 +159,14 @@ static void broadcast_alive(struct gossip *g, const struct node *n)
         .incarnation = n->incarnation,
         .vsn = str_of((const char *)n->vsn, VSN_BYTES),
     };
-    buf_reset(&g->message);
-    msg_alive_encode(&g->message, &m);
-    broadcast(g, m.node, &g->message, false);
+    msg_alive_encode(new_message(g), &m);
+    queue_put(&g->membership, m.node, STR_EMPTY, buf_view(&g->message))->notify = false;
 }
 
 static void broadcast_accusation(struct gossip *g, enum message_type type, const struct msg_accuse *m, bool notify)
 {
-    buf_reset(&g->message);
-    msg_accuse_encode(&g->message, type, m);
-    broadcast(g, m->node, &g->message, notify);
+    msg_accuse_encode(new_message(g), type, m);
+    queue_put(&g->membership, m->node, STR_EMPTY, buf_view(&g->message))->notify = notify;
 }
 
 void health_add(struct gossip *g, int delta)
@@ -423,15 +410,11 @@ void members_dead(struct gossip *g, const struct msg_accuse *m)
     suspicion_drop(g, n); /* m->from may not point into it: it holds hashes */
     if (!node_is_member(n))
         return;
-    if (n == g->self) {
-        if (!g->leaving) {
-            refute(g, m->incarnation);
-            return;
-        }
-        broadcast_accusation(g, MSG_DEAD, &copy, true);
-    } else {
-        broadcast_accusation(g, MSG_DEAD, &copy, false);
+    if (n == g->self && !g->leaving) {
+        refute(g, m->incarnation);
+        return;
     }
+    broadcast_accusation(g, MSG_DEAD, &copy, n == g->self);
     n->incarnation = m->incarnation;
     set_state(g, n, said_itself ? GOSSIP_GONE : GOSSIP_DEAD);
     outbox_drop(g, n);

@@ -152,15 +152,16 @@ void msg_compress_encode(struct buf *out, struct str packed)
 
 /* ---- reading --------------------------------------------------------------------------------------------------- */
 
-enum field_kind { FIELD_STR, FIELD_BIN, FIELD_U16, FIELD_U32, FIELD_U64, FIELD_I64, FIELD_BOOL };
+enum field_kind { FIELD_STR, FIELD_U16, FIELD_U32, FIELD_U64, FIELD_I64, FIELD_BOOL };
 
 struct field {
     const char *key;
     enum field_kind kind;
     size_t offset;
-    size_t nil_offset; /* FIELD_BIN: of a bool "was nil"; 0: nobody asks */
+    size_t nil_offset; /* FIELD_STR: of a bool "was nil"; 0: nobody asks */
 };
 #define FIELD(type, member, key_, kind_) { .key = (key_), .kind = (kind_), .offset = offsetof(type, member) }
+#define FIELD_OR_NIL(type, member, key_, nil) { (key_), FIELD_STR, offsetof(type, member), offsetof(type, nil) }
 
 static void read_value(struct msgpack_reader *r, const struct field *f, void *out)
 {
@@ -168,7 +169,6 @@ static void read_value(struct msgpack_reader *r, const struct field *f, void *ou
     uint64_t u = 0;
     switch (f->kind) {
     case FIELD_STR:
-    case FIELD_BIN:
         if (msgpack_str(r, (struct str *)(void *)at)) {
             if (f->nil_offset != 0)
                 *(bool *)(void *)((char *)out + f->nil_offset) = ((struct str *)(void *)at)->p == NULL;
@@ -197,12 +197,12 @@ static void read_value(struct msgpack_reader *r, const struct field *f, void *ou
     }
 }
 
-/* Reads one map at the front of *rest into *out, which is zeroed by the caller, and moves *rest past it. */
-static bool read_map(struct str *rest, const struct field *fields, size_t fields_count, void *out)
+/* Reads one map at the front of `body` into *out, which is zeroed by the caller. */
+static bool read_map(struct str body, const struct field *fields, size_t fields_count, void *out)
 {
     struct msgpack_reader r;
     struct str key;
-    msgpack_reader_init(&r, *rest);
+    msgpack_reader_init(&r, body);
     size_t pairs = msgpack_map(&r);
     for (; pairs > 0 && msgpack_str(&r, &key); pairs--) {
         size_t i = 0;
@@ -213,10 +213,7 @@ static bool read_map(struct str *rest, const struct field *fields, size_t fields
         else
             msgpack_skip(&r);
     }
-    if (r.failed)
-        return false;
-    *rest = r.rest;
-    return true;
+    return !r.failed;
 }
 
 /* Values in one map of a stream, nested ones included: ours have seven pairs. Bounds what a map that never ends costs
@@ -296,8 +293,7 @@ static enum msg_result read_front(struct str body, const struct field *fields, s
     enum msg_result result = span(body, used);
     if (result != MSG_OK)
         return result;
-    struct str rest = str_sub(body, 0, *used);
-    return read_map(&rest, fields, fields_count, out) ? MSG_OK : MSG_BAD;
+    return read_map(str_sub(body, 0, *used), fields, fields_count, out) ? MSG_OK : MSG_BAD;
 }
 
 bool msg_ping_decode(struct str body, struct msg_ping *m)
@@ -305,12 +301,12 @@ bool msg_ping_decode(struct str body, struct msg_ping *m)
     static const struct field fields[] = {
         FIELD(struct msg_ping, node, "Node", FIELD_STR),
         FIELD(struct msg_ping, seq, "SeqNo", FIELD_U32),
-        FIELD(struct msg_ping, source_addr, "SourceAddr", FIELD_BIN),
+        FIELD(struct msg_ping, source_addr, "SourceAddr", FIELD_STR),
         FIELD(struct msg_ping, source_node, "SourceNode", FIELD_STR),
         FIELD(struct msg_ping, source_port, "SourcePort", FIELD_U16),
     };
     *m = (struct msg_ping){ 0 };
-    return read_map(&body, fields, ARRAY_LEN(fields), m);
+    return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
 bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *m)
@@ -320,33 +316,30 @@ bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *m)
         FIELD(struct msg_indirect_ping, node, "Node", FIELD_STR),
         FIELD(struct msg_indirect_ping, port, "Port", FIELD_U16),
         FIELD(struct msg_indirect_ping, seq, "SeqNo", FIELD_U32),
-        FIELD(struct msg_indirect_ping, source_addr, "SourceAddr", FIELD_BIN),
+        FIELD(struct msg_indirect_ping, source_addr, "SourceAddr", FIELD_STR),
         FIELD(struct msg_indirect_ping, source_node, "SourceNode", FIELD_STR),
         FIELD(struct msg_indirect_ping, source_port, "SourcePort", FIELD_U16),
-        FIELD(struct msg_indirect_ping, target, "Target", FIELD_BIN),
+        FIELD(struct msg_indirect_ping, target, "Target", FIELD_STR),
     };
     *m = (struct msg_indirect_ping){ 0 };
-    return read_map(&body, fields, ARRAY_LEN(fields), m);
+    return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
 bool msg_ack_decode(struct str body, struct msg_ack *m)
 {
     static const struct field fields[] = {
-        { .key = "Payload",
-          .kind = FIELD_BIN,
-          .offset = offsetof(struct msg_ack, payload),
-          .nil_offset = offsetof(struct msg_ack, payload_nil) },
+        FIELD_OR_NIL(struct msg_ack, payload, "Payload", payload_nil),
         FIELD(struct msg_ack, seq, "SeqNo", FIELD_U32),
     };
     *m = (struct msg_ack){ 0 };
-    return read_map(&body, fields, ARRAY_LEN(fields), m);
+    return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
 bool msg_nack_decode(struct str body, struct msg_nack *m)
 {
     static const struct field fields[] = { FIELD(struct msg_nack, seq, "SeqNo", FIELD_U32) };
     *m = (struct msg_nack){ 0 };
-    return read_map(&body, fields, ARRAY_LEN(fields), m);
+    return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
 bool msg_accuse_decode(struct str body, struct msg_accuse *m)
@@ -357,24 +350,21 @@ bool msg_accuse_decode(struct str body, struct msg_accuse *m)
         FIELD(struct msg_accuse, node, "Node", FIELD_STR),
     };
     *m = (struct msg_accuse){ 0 };
-    return read_map(&body, fields, ARRAY_LEN(fields), m);
+    return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
 bool msg_alive_decode(struct str body, struct msg_alive *m)
 {
     static const struct field fields[] = {
-        FIELD(struct msg_alive, addr, "Addr", FIELD_BIN),
+        FIELD(struct msg_alive, addr, "Addr", FIELD_STR),
         FIELD(struct msg_alive, incarnation, "Incarnation", FIELD_U32),
-        { .key = "Meta",
-          .kind = FIELD_BIN,
-          .offset = offsetof(struct msg_alive, meta),
-          .nil_offset = offsetof(struct msg_alive, meta_nil) },
+        FIELD_OR_NIL(struct msg_alive, meta, "Meta", meta_nil),
         FIELD(struct msg_alive, node, "Node", FIELD_STR),
         FIELD(struct msg_alive, port, "Port", FIELD_U16),
-        FIELD(struct msg_alive, vsn, "Vsn", FIELD_BIN),
+        FIELD(struct msg_alive, vsn, "Vsn", FIELD_STR),
     };
     *m = (struct msg_alive){ 0 };
-    return read_map(&body, fields, ARRAY_LEN(fields), m);
+    return read_map(body, fields, ARRAY_LEN(fields), m);
 }
 
 enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, size_t *used)
@@ -391,16 +381,13 @@ enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, s
 enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *used)
 {
     static const struct field fields[] = {
-        FIELD(struct msg_node, addr, "Addr", FIELD_BIN),
+        FIELD(struct msg_node, addr, "Addr", FIELD_STR),
         FIELD(struct msg_node, incarnation, "Incarnation", FIELD_U32),
-        { .key = "Meta",
-          .kind = FIELD_BIN,
-          .offset = offsetof(struct msg_node, meta),
-          .nil_offset = offsetof(struct msg_node, meta_nil) },
+        FIELD_OR_NIL(struct msg_node, meta, "Meta", meta_nil),
         FIELD(struct msg_node, name, "Name", FIELD_STR),
         FIELD(struct msg_node, port, "Port", FIELD_U16),
         FIELD(struct msg_node, state, "State", FIELD_I64),
-        FIELD(struct msg_node, vsn, "Vsn", FIELD_BIN),
+        FIELD(struct msg_node, vsn, "Vsn", FIELD_STR),
     };
     *m = (struct msg_node){ 0 };
     return read_front(body, fields, ARRAY_LEN(fields), m, used);
@@ -408,24 +395,14 @@ enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *use
 
 enum msg_result msg_user_header_decode(struct str body, int64_t *bytes, size_t *used)
 {
-    struct user_header {
-        int64_t bytes;
-    } m = { 0 };
-    static const struct field fields[] = { FIELD(struct user_header, bytes, "UserMsgLen", FIELD_I64) };
-    enum msg_result result = read_front(body, fields, ARRAY_LEN(fields), &m, used);
-    *bytes = m.bytes;
-    return result;
+    *bytes = 0;
+    return read_front(body, &(struct field){ .key = "UserMsgLen", .kind = FIELD_I64 }, 1, bytes, used);
 }
 
 enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used)
 {
-    struct err_body {
-        struct str text;
-    } m = { 0 };
-    static const struct field fields[] = { FIELD(struct err_body, text, "Error", FIELD_STR) };
-    enum msg_result result = read_front(body, fields, ARRAY_LEN(fields), &m, used);
-    *text = m.text;
-    return result;
+    *text = (struct str){ 0 };
+    return read_front(body, &(struct field){ .key = "Error", .kind = FIELD_STR }, 1, text, used);
 }
 
 enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed, size_t *used)
@@ -436,7 +413,7 @@ enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str 
     } m = { 0 };
     static const struct field fields[] = {
         FIELD(struct compress_body, algo, "Algo", FIELD_U64),
-        FIELD(struct compress_body, packed, "Buf", FIELD_BIN),
+        FIELD(struct compress_body, packed, "Buf", FIELD_STR),
     };
     enum msg_result result = read_front(body, fields, ARRAY_LEN(fields), &m, used);
     *algo = m.algo;

@@ -185,34 +185,36 @@ static void put_label(const struct seal *s, struct buf *out)
     buf_str(out, s->label);
 }
 
-void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool crc)
+static struct str compressed(struct packet_scratch *scratch, struct str plain)
 {
-    ASSERT(plain.n > 0); /* P1 */
     buf_reset(&scratch->packed);
     buf_reset(&scratch->work);
     lzw_encode(plain, &scratch->work);
     msg_compress_encode(&scratch->packed, buf_view(&scratch->work));
-    struct str inner = scratch->packed.n < plain.n ? buf_view(&scratch->packed) : plain;
+    return buf_view(&scratch->packed);
+}
 
-    if (!s->keyring) {
-        put_label(s, out);
-        if (crc) {
-            buf_byte(out, MSG_HAS_CRC);
-            buf_be32(out, crc32_ieee(0, inner.p, inner.n));
-        }
-        buf_str(out, inner);
-        return;
-    }
-    buf_reset(&scratch->sealed);
-    if (crc) {
-        buf_byte(&scratch->sealed, MSG_HAS_CRC);
-        buf_be32(&scratch->sealed, crc32_ieee(0, inner.p, inner.n));
-    }
-    buf_str(&scratch->sealed, inner);
+static void encrypt_unit(const struct seal *s, struct buf *out, struct str plain, struct str aad)
+{
     uint8_t nonce[AEAD_NONCE_BYTES];
     s->nonce(s->nonce_arg, nonce);
+    crypt_seal(out, s->keyring, nonce, 1, plain, aad);
+}
+
+void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool crc)
+{
+    ASSERT(plain.n > 0); /* P1 */
+    const struct str packed = compressed(scratch, plain), inner = packed.n < plain.n ? packed : plain;
+    struct buf *body = s->keyring ? &scratch->sealed : out;
+    buf_reset(&scratch->sealed);
     put_label(s, out);
-    crypt_seal(out, s->keyring, nonce, 1, buf_view(&scratch->sealed), s->label);
+    if (crc) {
+        buf_byte(body, MSG_HAS_CRC);
+        buf_be32(body, crc32_ieee(0, inner.p, inner.n));
+    }
+    buf_str(body, inner);
+    if (s->keyring)
+        encrypt_unit(s, out, buf_view(body), s->label);
 }
 
 void packet_parts_reset(struct packet_parts *p)
@@ -257,25 +259,16 @@ void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
     ASSERT(plain.n > 0); /* P1 */
     if (opening)
         put_label(s, out);
-    struct str inner = plain;
-    if (plain.n <= GOSSIP_COMPRESS_MAX) {
-        buf_reset(&scratch->packed);
-        buf_reset(&scratch->work);
-        lzw_encode(plain, &scratch->work);
-        msg_compress_encode(&scratch->packed, buf_view(&scratch->work));
-        inner = buf_view(&scratch->packed);
-    }
+    const struct str inner = plain.n <= GOSSIP_COMPRESS_MAX ? compressed(scratch, plain) : plain;
     if (!s->keyring) {
         buf_str(out, inner);
         return;
     }
-    uint8_t nonce[AEAD_NONCE_BYTES];
-    s->nonce(s->nonce_arg, nonce);
     struct buf aad = { 0 };
     buf_byte(&aad, MSG_ENCRYPT);
     buf_be32(&aad, u32_from_size(inner.n + CRYPT_OVERHEAD));
     buf_str(out, buf_view(&aad));
     buf_str(&aad, s->label);
-    crypt_seal(out, s->keyring, nonce, 1, inner, buf_view(&aad));
+    encrypt_unit(s, out, inner, buf_view(&aad));
     buf_deinit(&aad);
 }

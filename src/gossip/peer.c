@@ -67,6 +67,7 @@ struct failed_peer {
 struct peer {
     struct peer_config config;
     struct peer_stats *stats;
+    struct arena arena; /* name and targets */
     struct str name;
     enum phase phase;
     struct target *targets;
@@ -111,13 +112,13 @@ struct peer_config peer_config_default(void)
 void peer_out_reset(struct peer_out *out)
 {
     out->count = 0;
-    buf_reset(&out->bytes);
+    arena_deinit(&out->texts);
 }
 
 void peer_out_deinit(struct peer_out *out)
 {
     mem_free(out->effects);
-    buf_deinit(&out->bytes);
+    arena_deinit(&out->texts);
     *out = (struct peer_out){ 0 };
 }
 
@@ -130,86 +131,54 @@ static struct peer_effect *add(struct peer *p, enum peer_effect_kind kind)
     return e;
 }
 
-static void say(struct peer *p, enum peer_effect_kind kind, enum log_level level, const char *fmt, ...) PRINTF_LIKE(4, 5);
-static void say(struct peer *p, enum peer_effect_kind kind, enum log_level level, const char *fmt, ...)
+static void PRINTF_LIKE(4, 5) say(struct peer *p, enum peer_effect_kind kind, enum log_level level, const char *fmt, ...)
 {
-    va_list ap;
-    va_start(ap, fmt);
-    size_t at = p->out->bytes.n;
-    buf_vprintf(&p->out->bytes, fmt, ap);
-    va_end(ap);
     struct peer_effect *e = add(p, kind);
+    va_list ap;
+    if (p->out->texts.limit_bytes == 0) /* the caller's struct begins zeroed */
+        arena_init(&p->out->texts, ARENA_NO_LIMIT);
+    va_start(ap, fmt);
     e->level = level;
-    e->bytes = (struct str){ (const char *)(uintptr_t)at, p->out->bytes.n - at }; /* an offset until the step ends */
-}
-
-/* Texts of log effects are offsets while the buffer may still move. */
-static void out_fix(struct peer_out *out, size_t from)
-{
-    for (size_t i = from; i < out->count; i++) {
-        struct str *s = &out->effects[i].bytes;
-        if (out->effects[i].kind == PEER_LOG || out->effects[i].kind == PEER_FATAL)
-            s->p = s->n ? out->bytes.p + (uintptr_t)s->p : "";
-    }
-}
-static void out_unfix(struct peer_out *out)
-{
-    for (size_t i = 0; i < out->count; i++) {
-        struct str *s = &out->effects[i].bytes;
-        if (out->effects[i].kind == PEER_LOG || out->effects[i].kind == PEER_FATAL)
-            s->p = s->n ? (const char *)(uintptr_t)(s->p - out->bytes.p) : NULL;
-    }
+    e->bytes = arena_vprintf(&p->out->texts, fmt, ap);
+    va_end(ap);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------------------------------ */
-
-static struct str copy(struct str s)
-{
-    return s.n ? str_of(mem_dup(s.p, s.n), s.n) : STR_EMPTY;
-}
-static void copy_free(struct str s)
-{
-    union {
-        const char *in;
-        char *out;
-    } u = { .in = s.p };
-    if (s.n)
-        mem_free(u.out);
-}
-
 int64_t peer_linger_ms(int64_t peer_timeout_ms, int64_t probe_interval_ms)
 {
     int64_t left_ms = peer_timeout_ms - suspicion_timeout_ms(1, probe_interval_ms);
     return left_ms > 0 ? left_ms : 0;
 }
 
+static bool target_init(struct target *t, struct str text, struct err *err)
+{
+    const char *why;
+    struct str port;
+    uint64_t n;
+    t->text = text;
+    if (!host_port_split(text, &t->host, &port, &why))
+        return err_set(err, ERR_INVALID, "split host/port for peer %.*s: address %.*s: %s", STR_ARG(text), STR_ARG(text), why);
+    if (!num_parse_u64(port, 10, &n) || n == 0 || n > 65535)
+        return err_set(err, ERR_INVALID, "peer %.*s: invalid port \"%.*s\"", STR_ARG(text), STR_ARG(port));
+    t->port = (uint16_t)n;
+    return true;
+}
+
 struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats, struct err *err)
 {
     struct peer *p = MEM_NEW(struct peer);
+    arena_init(&p->arena, ARENA_NO_LIMIT);
     p->config = *config;
     p->config.peers = NULL;
     p->stats = stats;
-    p->name = copy(config->name);
-    p->targets = mem_alloc_array(config->peers_count, sizeof *p->targets);
+    p->name = arena_str(&p->arena, config->name);
+    p->targets = arena_alloc_array(&p->arena, config->peers_count, sizeof *p->targets);
+    p->targets_count = config->peers_count;
     for (size_t i = 0; i < config->peers_count; i++) {
-        struct target *t = &p->targets[p->targets_count];
-        const char *why;
-        struct str port;
-        uint64_t n;
-        t->text = copy(config->peers[i]);
-        p->targets_count++;
-        if (!host_port_split(t->text, &t->host, &port, &why)) {
-            err_set(err, ERR_INVALID, "split host/port for peer %.*s: address %.*s: %s", STR_ARG(t->text),
-                    STR_ARG(t->text), why);
+        if (!target_init(&p->targets[i], arena_str(&p->arena, config->peers[i]), err)) {
             peer_free(p);
             return NULL;
         }
-        if (!num_parse_u64(port, 10, &n) || n == 0 || n > 65535) {
-            err_set(err, ERR_INVALID, "peer %.*s: invalid port \"%.*s\"", STR_ARG(t->text), STR_ARG(port));
-            peer_free(p);
-            return NULL;
-        }
-        t->port = (uint16_t)n;
     }
     p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = p->settle_next = p->settle_end = MONO_NEVER;
     return p;
@@ -219,16 +188,11 @@ void peer_free(struct peer *p)
 {
     if (!p)
         return;
-    for (size_t i = 0; i < p->targets_count; i++) {
-        copy_free(p->targets[i].text);
-        mem_free(p->targets[i].addrs);
-    }
     for (size_t i = 0; i < p->members_count; i++)
         mem_free(p->members[i]);
     for (size_t i = 0; i < p->ghosts_count; i++)
         mem_free(p->ghosts[i].member);
-    copy_free(p->name);
-    mem_free(p->targets);
+    arena_deinit(&p->arena);
     mem_free(p->members);
     mem_free(p->failed);
     mem_free(p->view);
@@ -243,17 +207,12 @@ static size_t member_place(const struct peer *p, struct str name, bool *there)
     size_t lo = 0, hi = p->members_count;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        int order = str_cmp(p->members[mid]->name, name);
-        if (order == 0) {
-            *there = true;
-            return mid;
-        }
-        if (order < 0)
+        if (str_cmp(p->members[mid]->name, name) < 0)
             lo = mid + 1;
         else
             hi = mid;
     }
-    *there = false;
+    *there = lo < p->members_count && str_eq(p->members[lo]->name, name);
     return lo;
 }
 
@@ -508,7 +467,7 @@ static void resolved_at_start(struct peer *p, struct target *t, const struct pee
     if (!ev->ok) {
         t->as_text = t->answered = true;
     } else {
-        t->addrs = mem_alloc_array(count, sizeof *t->addrs);
+        t->addrs = arena_alloc_array(&p->arena, count, sizeof *t->addrs);
         for (size_t i = 0; i < count; i++) {
             struct gossip_addr a = ev->addrs[i];
             a.port = t->port;
@@ -518,10 +477,6 @@ static void resolved_at_start(struct peer *p, struct target *t, const struct pee
         }
         t->answered = t->addrs_count > 0;
         t->empty = !t->answered;
-        if (t->empty) {
-            mem_free(t->addrs);
-            t->addrs = NULL;
-        }
     }
     bool all = true;
     for (size_t i = 0; i < p->targets_count; i++)
@@ -652,7 +607,6 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
     ASSERT(!mono_before(now, p->now));
     p->now = now;
     p->out = out;
-    out_unfix(out);
     switch (ev->kind) {
     case PEER_START:
         start(p);
@@ -666,7 +620,8 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
         join_result(p, ev->tag, ev->ok, ev->bytes);
         break;
     case PEER_MEMBER_JOINED:
-        counter_add(&p->stats->joined, 1);
+    case PEER_MEMBER_UPDATED:
+        counter_add(ev->kind == PEER_MEMBER_JOINED ? &p->stats->joined : &p->stats->updated, 1);
         member_joined(p, ev->name, ev->addr);
         break;
     case PEER_MEMBER_LEFT:
@@ -677,10 +632,6 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
         if (ghost_forget(p, ev->name))
             changed(p);
         break;
-    case PEER_MEMBER_UPDATED:
-        counter_add(&p->stats->updated, 1);
-        member_joined(p, ev->name, ev->addr);
-        break;
     case PEER_STOP:
         p->phase = PEER_STOPPED;
         p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = MONO_NEVER;
@@ -689,7 +640,6 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
     }
     ghosts_expire(p);
     run_tasks(p);
-    out_fix(out, 0);
     p->out = NULL;
 }
 

@@ -11,6 +11,7 @@
 #ifndef TOCSIN_GOSSIP_PEER_H
 #define TOCSIN_GOSSIP_PEER_H
 
+#include "base/arena.h"
 #include "gossip/gossip.h"
 
 #define PEER_ADDRS_MAX 256 /* addresses taken of one name */
@@ -77,7 +78,7 @@ struct peer_effect {
 struct peer_out {
     struct peer_effect *effects;
     size_t count, capacity;
-    struct buf bytes;
+    struct arena texts;
 };
 void peer_out_reset(struct peer_out *out);
 void peer_out_deinit(struct peer_out *out);

@@ -11,15 +11,9 @@
  *     GOSSIP_RELAYS_MAX of them run. */
 #include "gossip/gossip_int.h"
 
-static void tick(struct gossip *g, struct gtimer *t);
 static void direct_over(struct gossip *g, struct gtimer *t);
 static void round_over(struct gossip *g, struct gtimer *t);
 static void probe_next(struct gossip *g);
-
-static uint32_t next_seq(struct gossip *g)
-{
-    return ++g->seq;
-}
 
 static struct str own_ip(const struct gossip *g)
 {
@@ -33,12 +27,6 @@ static struct msg_ping ping_to(const struct gossip *g, struct str node, uint32_t
                               .source_addr = own_ip(g),
                               .source_port = g->self->addr.port,
                               .source_node = g->config.name };
-}
-
-void probe_start(struct gossip *g)
-{
-    g->probe.tick.fire = tick;
-    gtimer_in(&g->timers, &g->probe.tick, g->now, g->config.probe_interval_ms);
 }
 
 void probe_deinit(struct gossip *g)
@@ -60,6 +48,12 @@ static void tick(struct gossip *g, struct gtimer *t)
         g->probe.tick_missed = true; /* B2 */
     else
         probe_next(g);
+}
+
+void probe_start(struct gossip *g)
+{
+    g->probe.tick.fire = tick;
+    gtimer_in(&g->timers, &g->probe.tick, g->now, g->config.probe_interval_ms);
 }
 
 /* ---- the probe -------------------------------------------------------------------------------------------------------- */
@@ -92,13 +86,11 @@ static void ping_suspect(struct gossip *g, const struct node *n, const struct ms
 {
     struct msg_accuse suspect = { .node = node_name(n), .from = g->config.name, .incarnation = n->incarnation };
     packet_parts_reset(&g->parts);
-    buf_reset(&g->message);
-    msg_ping_encode(&g->message, ping);
+    msg_ping_encode(new_message(g), ping);
     packet_parts_add(&g->parts, -1, buf_view(&g->message));
-    buf_reset(&g->message);
-    msg_accuse_encode(&g->message, MSG_SUSPECT, &suspect);
+    msg_accuse_encode(new_message(g), MSG_SUSPECT, &suspect);
     packet_parts_add(&g->parts, -1, buf_view(&g->message));
-    spread_send_plain(g, n->addr, packet_parts_join(&g->parts, &g->packet), n->vsn[1] >= 5);
+    spread_send_parts(g, n->addr, n->vsn[1] >= 5);
 }
 
 static void probe_node(struct gossip *g, struct node *n)
@@ -107,7 +99,7 @@ static void probe_node(struct gossip *g, struct node *n)
     int64_t round_ms = g->config.probe_interval_ms * (int64_t)(g->health + 1);
     p->phase = PROBE_DIRECT;
     p->node = n;
-    p->seq = next_seq(g);
+    p->seq = ++g->seq;
     p->sent = g->now;
     p->deadline = mono_add(g->now, round_ms);
     p->nacks = p->nacks_expected = 0;
@@ -118,8 +110,7 @@ static void probe_node(struct gossip *g, struct node *n)
 
     struct msg_ping ping = ping_to(g, node_name(n), p->seq);
     if (n->state == GOSSIP_ALIVE) {
-        buf_reset(&g->message);
-        msg_ping_encode(&g->message, &ping);
+        msg_ping_encode(new_message(g), &ping);
         spread_send(g, n->addr, buf_view(&g->message), true);
     } else {
         ping_suspect(g, n, &ping);
@@ -146,13 +137,9 @@ static void probe_next(struct gossip *g)
     }
 }
 
-struct indirect_arg {
-    const struct node *target;
-};
-static bool may_relay(const struct gossip *g, const struct node *n, const void *arg)
+static bool may_relay(const struct gossip *g, const struct node *n, const void *target)
 {
-    const struct indirect_arg *a = arg;
-    return n != g->self && n != a->target && n->state == GOSSIP_ALIVE;
+    return n != g->self && n != target && n->state == GOSSIP_ALIVE;
 }
 
 static void direct_over(struct gossip *g, struct gtimer *t)
@@ -161,8 +148,7 @@ static void direct_over(struct gossip *g, struct gtimer *t)
     struct probe *p = &g->probe;
     ASSERT(p->phase == PROBE_DIRECT);
     struct node *n = p->node, *peers[INDIRECT_CHECKS];
-    struct indirect_arg arg = { n };
-    size_t count = members_pick(g, INDIRECT_CHECKS, may_relay, &arg, peers);
+    size_t count = members_pick(g, INDIRECT_CHECKS, may_relay, n, peers);
     for (size_t i = 0; i < count; i++) {
         struct msg_indirect_ping m = {
             .node = node_name(n),
@@ -175,8 +161,7 @@ static void direct_over(struct gossip *g, struct gtimer *t)
             .source_node = g->config.name,
         };
         p->nacks_expected += m.nack;
-        buf_reset(&g->message);
-        msg_indirect_ping_encode(&g->message, &m);
+        msg_indirect_ping_encode(new_message(g), &m);
         spread_send(g, peers[i]->addr, buf_view(&g->message), true);
     }
     p->phase = PROBE_INDIRECT;
@@ -241,8 +226,7 @@ uint32_t probe_stranger(struct gossip *g, struct str name, struct gossip_addr to
 {
     uint32_t seq = (uint32_t)rng_u64(&g->rng) | 1; /* not to be guessed: only who is there knows it */
     struct msg_ping ping = ping_to(g, name, seq);
-    buf_reset(&g->message);
-    msg_ping_encode(&g->message, &ping);
+    msg_ping_encode(new_message(g), &ping);
     spread_send(g, to, buf_view(&g->message), false);
     return seq;
 }
@@ -276,8 +260,7 @@ void probe_ack(struct gossip *g, const struct msg_ack *m)
         struct gossip_addr to = r->to;
         bool piggyback = r->piggyback;
         relay_free(g, r);
-        buf_reset(&g->message);
-        msg_ack_encode(&g->message, &ack);
+        msg_ack_encode(new_message(g), &ack);
         spread_send(g, to, buf_view(&g->message), piggyback);
         return;
     }
@@ -321,8 +304,7 @@ void probe_ping(struct gossip *g, const struct msg_ping *m)
     if (!reply_to(g, m->source_addr, m->source_port, &to, &piggyback))
         return;
     struct msg_ack ack = { .seq = m->seq };
-    buf_reset(&g->message);
-    msg_ack_encode(&g->message, &ack);
+    msg_ack_encode(new_message(g), &ack);
     spread_send(g, to, buf_view(&g->message), piggyback);
 }
 
@@ -335,8 +317,7 @@ static void relay_over(struct gossip *g, struct gtimer *t)
     relay_free(g, r);
     if (!wanted)
         return;
-    buf_reset(&g->message);
-    msg_nack_encode(&g->message, &nack);
+    msg_nack_encode(new_message(g), &nack);
     spread_send(g, to, buf_view(&g->message), piggyback);
 }
 
@@ -352,7 +333,7 @@ void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m)
     if (!known && !spread_stranger(g))
         return;
     struct relay *r = MEM_NEW(struct relay);
-    r->seq = next_seq(g);
+    r->seq = ++g->seq;
     r->their_seq = m->seq;
     r->nack = m->nack;
     r->piggyback = piggyback;
@@ -363,7 +344,6 @@ void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m)
     g->relays_count++;
     gtimer_in(&g->timers, &r->timer, g->now, g->config.probe_timeout_ms);
     struct msg_ping ping = ping_to(g, m->node, r->seq);
-    buf_reset(&g->message);
-    msg_ping_encode(&g->message, &ping);
+    msg_ping_encode(new_message(g), &ping);
     spread_send(g, target, buf_view(&g->message), known);
 }

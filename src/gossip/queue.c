@@ -10,16 +10,11 @@
 
 #include "base/mem.h"
 
-static void item_free(struct queue_item *item)
-{
-    mem_free(item);
-}
-
 void queue_deinit(struct queue *q)
 {
     for (size_t t = 0; t < q->tiers_count; t++) {
         for (size_t i = 0; i < q->tiers[t].count; i++)
-            item_free(q->tiers[t].items[i]);
+            mem_free(q->tiers[t].items[i]);
         mem_free(q->tiers[t].items);
     }
     mem_free(q->tiers);
@@ -75,21 +70,16 @@ static void tier_remove(struct queue *q, struct queue_item *item)
 }
 
 /* Takes an item that is in no tier out of the books. */
-static void forget(struct queue *q, struct queue_item *item)
+static void finish(struct queue *q, struct queue_item *item)
 {
     ASSERT(q->count > 0 && q->bytes >= item->bytes.n); /* Q3 */
     q->count--;
     q->bytes -= item->bytes.n;
     if (item->name.n != 0)
         map_remove(&q->by_name, item->name);
-}
-
-static void finish(struct queue *q, struct queue_item *item)
-{
-    forget(q, item);
     if (q->finished)
         q->finished(q->arg, item);
-    item_free(item);
+    mem_free(item);
 }
 
 struct queue_item *queue_put(struct queue *q, struct str name, struct str key, struct str bytes)

@@ -135,17 +135,12 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
         counter_add(&g->stats->packets_dropped_bad, 1);
         return;
     }
-    switch (packet_open(&g->seal, &g->scratch, datagram, &plain)) {
-    case UNSEAL_OK:
-        break;
-    case UNSEAL_LABEL:
-        counter_add(&g->stats->packets_dropped_label, 1);
-        return;
-    case UNSEAL_CRYPT:
-        counter_add(&g->stats->packets_dropped_crypt, 1);
-        return;
-    case UNSEAL_BAD:
-        counter_add(&g->stats->packets_dropped_bad, 1);
+    enum unseal opened = packet_open(&g->seal, &g->scratch, datagram, &plain);
+    if (opened != UNSEAL_OK) {
+        counter_add(opened == UNSEAL_LABEL   ? &g->stats->packets_dropped_label
+                    : opened == UNSEAL_CRYPT ? &g->stats->packets_dropped_crypt
+                                             : &g->stats->packets_dropped_bad,
+                    1);
         return;
     }
     g->packet_from = from;
@@ -176,15 +171,24 @@ static size_t budget(const struct gossip *g)
     return GOSSIP_PACKET_BUDGET - PACKET_HEADER - seal_overhead(&g->seal);
 }
 
-void spread_send_plain(struct gossip *g, struct gossip_addr to, struct str plain, bool crc)
+static struct str seal_packet(struct gossip *g, bool crc)
+{
+    struct buf sealed = { 0 };
+    packet_seal(&g->seal, &g->scratch, &sealed, packet_parts_join(&g->parts, &g->packet), crc);
+    return arena_str_take(&g->out->bytes, &sealed);
+}
+
+static void send_sealed(struct gossip *g, struct gossip_addr to, struct str sealed)
 {
     struct gossip_effect *e = effect_add(g, GOSSIP_SEND_PACKET);
-    struct buf *out = &g->out->bytes;
-    size_t at = out->n;
-    packet_seal(&g->seal, &g->scratch, out, plain, crc);
     e->addr = to;
-    e->bytes = (struct str){ (const char *)(uintptr_t)at, out->n - at };
+    e->bytes = sealed;
     counter_add(&g->stats->packets_sent, 1);
+}
+
+void spread_send_parts(struct gossip *g, struct gossip_addr to, bool crc)
+{
+    send_sealed(g, to, seal_packet(g, crc));
 }
 
 static uint32_t user_limit(const struct gossip *g)
@@ -224,7 +228,7 @@ void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bo
     size_t room = budget(g);
     if (piggyback && message.n < room)
         gather(g, room - message.n);
-    spread_send_plain(g, to, packet_parts_join(&g->parts, &g->packet), false);
+    spread_send_parts(g, to, false);
 }
 
 static bool gossip_target(const struct gossip *g, const struct node *n, const void *arg)
@@ -249,7 +253,7 @@ void spread_gossip(struct gossip *g)
             if (g->parts.count == 0)
                 return;
             taken += g->parts.count;
-            spread_send_plain(g, targets[i]->addr, packet_parts_join(&g->parts, &g->packet), targets[i]->vsn[1] >= 5);
+            spread_send_parts(g, targets[i]->addr, targets[i]->vsn[1] >= 5);
         }
     }
 }
@@ -286,20 +290,12 @@ static bool any_member(const struct gossip *g, const struct node *n, const void 
 /* One packet, sealed once, to each of them. */
 static void send_to_all(struct gossip *g, struct node *const *targets, size_t count)
 {
-    struct str plain = packet_parts_join(&g->parts, &g->packet);
-    struct buf *out = &g->out->bytes;
-    size_t at = out->n;
     bool crc = true;
     for (size_t i = 0; i < count; i++)
         crc = crc && targets[i]->vsn[1] >= 5;
-    packet_seal(&g->seal, &g->scratch, out, plain, crc);
-    struct str sealed = { (const char *)(uintptr_t)at, out->n - at };
-    for (size_t i = 0; i < count; i++) {
-        struct gossip_effect *e = effect_add(g, GOSSIP_SEND_PACKET);
-        e->addr = targets[i]->addr;
-        e->bytes = sealed;
-        counter_add(&g->stats->packets_sent, 1);
-    }
+    struct str sealed = seal_packet(g, crc);
+    for (size_t i = 0; i < count; i++)
+        send_sealed(g, targets[i]->addr, sealed);
 }
 
 /* Sends the items that are not bulk, as single user messages, in as few packets as they fit into. */
@@ -311,8 +307,7 @@ static void flush_packets(struct gossip *g, const struct fresh_list *l, struct n
         const struct fresh *f = l->items[i];
         if (f->bulk)
             continue;
-        buf_reset(&g->message);
-        gossip_part_encode(&g->message, f->key, f->data);
+        gossip_part_encode(new_message(g), f->key, f->data);
         size_t need = USER_OVERHEAD + g->message.n;
         if (g->parts.count == GOSSIP_PARTS_MAX || (g->parts.count > 0 && used + need > room)) {
             send_to_all(g, targets, count);
@@ -352,9 +347,8 @@ static size_t mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_ma
             if (str_eq(l->items[j]->key, f->key))
                 total += l->items[j]->data.n + f->key.n + 8;
         f->bulk = total > packets_bytes;
-        buf_reset(&g->message);
         if (!f->bulk) {
-            gossip_part_encode(&g->message, f->key, f->data);
+            gossip_part_encode(new_message(g), f->key, f->data);
             f->bulk = g->message.n > single_max;
         }
         bulk += f->bulk;
@@ -411,23 +405,17 @@ static void flush_bulk_own(struct gossip *g, struct fresh_list *l)
 /* Who failed a short time ago may only have paused, or be cut off in one direction. */
 static bool hears_packets(const struct gossip *g, const struct node *n)
 {
-    return n != g->self && n->tocsin &&
-           (node_is_member(n) || (n->state == GOSSIP_DEAD && g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS));
+    return n->tocsin && gossip_target(g, n, NULL);
 }
 
 static void flush_own(struct gossip *g)
 {
     size_t count = 0;
-    struct node **targets = NULL;
+    struct node **targets = mem_alloc_array(g->nodes_count, sizeof(struct node *));
     for (size_t i = 0; i < g->nodes_count; i++)
-        count += hears_packets(g, g->nodes[i]);
+        if (hears_packets(g, g->nodes[i]))
+            targets[count++] = g->nodes[i];
     if (count > 0) {
-        targets = mem_alloc_array(count, sizeof(struct node *));
-        size_t k = 0;
-        for (size_t i = 0; i < g->nodes_count; i++)
-            if (hears_packets(g, g->nodes[i]))
-                targets[k++] = g->nodes[i];
-        ASSERT(k == count);
         size_t bulk = mark_bulk(g, &g->own, budget(g) - USER_OVERHEAD);
         flush_packets(g, &g->own, targets, count);
         if (bulk > 0)
@@ -448,8 +436,7 @@ static void flush_records(struct gossip *g)
     for (size_t i = 0; i < l->count; i++) {
         if (l->items[i]->bulk)
             continue;
-        buf_reset(&g->message);
-        gossip_part_encode(&g->message, l->items[i]->key, l->items[i]->data);
+        gossip_part_encode(new_message(g), l->items[i]->key, l->items[i]->data);
         struct queue_item *item = queue_put(&g->user, STR_EMPTY, l->items[i]->key, buf_view(&g->message));
         if (count > 0)
             queue_sent(&g->user, item, user_limit(g));
@@ -503,8 +490,7 @@ void spread_broadcast(struct gossip *g, struct str key, struct str data, bool re
     if (relay && (data.n > GOSSIP_RELAY_BYTES_MAX || gossip_key_is_own(key)))
         return;
     if (relay && !relays_at_once(g)) {
-        buf_reset(&g->message);
-        gossip_part_encode(&g->message, key, data);
+        gossip_part_encode(new_message(g), key, data);
         if (g->message.n <= GOSSIP_OVERSIZE_BYTES) {
             queue_put(&g->user, STR_EMPTY, key, buf_view(&g->message));
             if (g->user.count > GOSSIP_QUEUE_MAX || g->user.bytes > GOSSIP_QUEUE_BYTES_MAX)
@@ -530,8 +516,7 @@ void spread_direct(struct gossip *g, struct str name, struct str key, struct str
     struct node *n = node_find(g, name);
     if (!n || !hears_packets(g, n) || !gossip_key_is_own(key))
         return;
-    buf_reset(&g->message);
-    gossip_part_encode(&g->message, key, data);
+    gossip_part_encode(new_message(g), key, data);
     if (g->message.n + 1 > budget(g)) {
         if (!node_is_member(n))
             return;
@@ -544,7 +529,7 @@ void spread_direct(struct gossip *g, struct str name, struct str key, struct str
     }
     packet_parts_reset(&g->parts);
     packet_parts_add(&g->parts, MSG_USER, buf_view(&g->message));
-    spread_send_plain(g, n->addr, packet_parts_join(&g->parts, &g->packet), true);
+    spread_send_parts(g, n->addr, true);
 }
 
 /* ---- ticks -------------------------------------------------------------------------------------------------------------------- */

@@ -54,6 +54,16 @@ static enum stream_result read_label(struct stream_reader *r, const struct seal 
     return STREAM_DONE;
 }
 
+/* What a layer has made of the bytes takes their place. */
+static void unwrap(struct stream_reader *r)
+{
+    buf_deinit(&r->raw);
+    r->raw = r->plain;
+    r->plain = (struct buf){ 0 };
+    r->at = 0;
+    r->unwrapped = true;
+}
+
 /* From raw to the bytes that start with compress or the body: in place, or decrypted into plain. */
 static enum stream_result read_crypt(struct stream_reader *r, const struct seal *s)
 {
@@ -84,11 +94,8 @@ static enum stream_result read_crypt(struct stream_reader *r, const struct seal 
     buf_deinit(&aad);
     if (!ok)
         return bad(r, STREAM_OUTER, "No installed keys could decrypt the message");
-    buf_deinit(&r->raw);
-    r->raw = r->plain;
-    r->plain = (struct buf){ 0 };
-    r->at = 0;
-    r->unwrapped = r->crypt_done = true;
+    unwrap(r);
+    r->crypt_done = true;
     return STREAM_DONE;
 }
 
@@ -126,11 +133,8 @@ static enum stream_result read_outer(struct stream_reader *r)
     r->inflating = NULL;
     if (inflated == LZW_FAILED)
         return bad(r, STREAM_OUTER, "lzw: invalid code");
-    buf_deinit(&r->raw);
-    r->raw = r->plain;
-    r->plain = (struct buf){ 0 };
-    r->at = 0;
-    r->unwrapped = r->outer_done = true;
+    unwrap(r);
+    r->outer_done = true;
     if (r->raw.n == 0)
         return bad(r, STREAM_BAD, "empty message");
     return STREAM_DONE;
@@ -243,12 +247,9 @@ enum stream_result stream_read(struct stream_reader *r, const struct seal *s)
     if (r->raw.n < r->retry_at)
         return STREAM_MORE;
     enum stream_result result = STREAM_DONE;
-    if (!r->label_done) {
-        if (r->accepted)
-            result = read_label(r, s);
-        else
-            r->label_done = true; /* answers carry none */
-    }
+    r->label_done |= !r->accepted; /* answers carry none */
+    if (!r->label_done)
+        result = read_label(r, s);
     if (result == STREAM_DONE && !r->crypt_done)
         result = read_crypt(r, s);
     if (result == STREAM_DONE && !r->outer_done)

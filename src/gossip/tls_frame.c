@@ -58,27 +58,27 @@ enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size
     return kind == KIND_PACKET ? TLS_FRAME_PACKET : TLS_FRAME_STREAM;
 }
 
-static void put_length(struct buf *out, size_t at)
+/* Without a message it is the frame that opens a stream. */
+static void write_frame(struct buf *out, struct str from, struct str msg)
 {
+    size_t at = out->n;
+    buf_fill(out, 0, LENGTH_BYTES);
+    pb_write_str(out, FRAME_VERSION, STR(VERSION));
+    if (msg.n > 0) {
+        pb_write_u64(out, FRAME_KIND, KIND_PACKET);
+        pb_write_str(out, FRAME_FROM, from);
+        pb_write_str(out, FRAME_MSG, msg);
+    }
     put_le32(out->p + at, u32_from_size(out->n - at - LENGTH_BYTES));
 }
 
 void tls_frame_write_stream(struct buf *out)
 {
-    size_t at = out->n;
-    buf_fill(out, 0, LENGTH_BYTES);
-    pb_write_str(out, FRAME_VERSION, STR(VERSION));
-    put_length(out, at);
+    write_frame(out, STR_EMPTY, STR_EMPTY);
 }
 
 void tls_frame_write_packet(struct buf *out, struct str from, struct str msg)
 {
     ASSERT(msg.n > 0); /* an empty one kills memberlist before 0.2.4 */
-    size_t at = out->n;
-    buf_fill(out, 0, LENGTH_BYTES);
-    pb_write_str(out, FRAME_VERSION, STR(VERSION));
-    pb_write_u64(out, FRAME_KIND, KIND_PACKET);
-    pb_write_str(out, FRAME_FROM, from);
-    pb_write_str(out, FRAME_MSG, msg);
-    put_length(out, at);
+    write_frame(out, from, msg);
 }

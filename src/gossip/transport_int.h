@@ -18,10 +18,8 @@ struct transport_options {
     struct tls_server *tls_server;
     int64_t timeout_ms;
     struct gossip_io_stats *stats;
-    void (*packet)(void *arg, struct gossip_addr from, struct str bytes);
-    void (*packet_failed)(void *arg, struct gossip_addr to);
-    /* ACCEPTED, OPENED, BYTES, EOF, CLOSED, REFUSED */
-    void (*stream)(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr, struct str bytes);
+    /* GOSSIP_PACKET and _PACKET_FAILED, without a stream; GOSSIP_STREAM_* */
+    void (*event)(void *arg, enum gossip_event_kind kind, uint64_t stream, struct gossip_addr addr, struct str bytes);
     void *arg;
 };
 

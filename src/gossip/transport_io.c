@@ -148,27 +148,18 @@ static void conn_write(struct conn *c, struct str bytes)
 static void conn_opened(void *arg)
 {
     struct conn *c = arg;
-    switch (c->kind) {
-    case CONN_STREAM:
-        if (!c->ours)
-            break; /* plain, and accepted: it is open already */
-        tcp_set_deadline(c->tcp, MONO_NEVER); /* from here on the core's timers rule */
-        if (with_tls(c->t)) {
-            struct buf frame = { 0 };
-            tls_frame_write_stream(&frame);
-            conn_write(c, buf_view(&frame));
-            buf_deinit(&frame);
-            counter_add(&c->t->options.stats->tls_streams_sent, 1);
-        }
-        c->t->options.stream(c->t->options.arg, GOSSIP_STREAM_OPENED, c->stream, c->addr, STR_EMPTY);
-        break;
-    case CONN_POOL:
-        tcp_set_deadline(c->tcp, MONO_NEVER);
-        break;
-    case CONN_FRAMES:
-    case CONN_DRAINING:
-        break;
+    if (!c->ours || c->kind == CONN_DRAINING)
+        return; /* one that was accepted is open already */
+    tcp_set_deadline(c->tcp, MONO_NEVER); /* from here on the core's timers rule */
+    if (c->kind != CONN_STREAM)
+        return;
+    if (with_tls(c->t)) {
+        buf_reset(&c->t->frame);
+        tls_frame_write_stream(&c->t->frame);
+        conn_write(c, buf_view(&c->t->frame));
+        counter_add(&c->t->options.stats->tls_streams_sent, 1);
     }
+    c->t->options.event(c->t->options.arg, GOSSIP_STREAM_OPENED, c->stream, c->addr, STR_EMPTY);
 }
 
 static void become_stream(struct conn *c)
@@ -178,15 +169,7 @@ static void become_stream(struct conn *c)
     c->t->next_stream += 2;
     map64_put(&c->t->streams, c->stream, c);
     tcp_set_deadline(c->tcp, MONO_NEVER);
-    c->t->options.stream(c->t->options.arg, GOSSIP_STREAM_ACCEPTED, c->stream, c->addr, STR_EMPTY);
-}
-
-static void take_packet(struct transport *t, const struct tls_frame *f)
-{
-    struct gossip_addr from;
-    counter_add(&t->options.stats->tls_packet_bytes_received, f->msg.n);
-    if (f->msg.n > 0 && gossip_addr_parse(f->from, &from))
-        t->options.packet(t->options.arg, from, f->msg);
+    c->t->options.event(c->t->options.arg, GOSSIP_STREAM_ACCEPTED, c->stream, c->addr, STR_EMPTY);
 }
 
 /* Frames, until one says that a stream follows. What came with it belongs to the stream. */
@@ -199,17 +182,15 @@ static void conn_frames(struct conn *c, struct str bytes)
         struct tls_frame f;
         const char *why;
         struct gossip_addr from;
-        switch (tls_frame_read(str_from(buf_view(&c->in), at), &f, &used, &why)) {
+        enum tls_frame_result result = tls_frame_read(str_from(buf_view(&c->in), at), &f, &used, &why);
+        switch (result == TLS_FRAME_PACKET && !gossip_addr_parse(f.from, &from) ? TLS_FRAME_BAD : result) {
         case TLS_FRAME_MORE:
             buf_erase_front(&c->in, at);
             return;
         case TLS_FRAME_PACKET:
-            if (!gossip_addr_parse(f.from, &from)) {
-                counter_add(&t->options.stats->tls_read_errors, 1);
-                conn_free(c);
-                return;
-            }
-            take_packet(t, &f);
+            counter_add(&t->options.stats->tls_packet_bytes_received, f.msg.n);
+            if (f.msg.n > 0)
+                t->options.event(t->options.arg, GOSSIP_PACKET, 0, from, f.msg);
             tcp_set_deadline(c->tcp, mono_add(loop_now(t->options.loop), FRAMES_IDLE_MS));
             at += used;
             break;
@@ -222,7 +203,7 @@ static void conn_frames(struct conn *c, struct str bytes)
             /* The core may have refused it: then c is gone. */
             uint64_t stream = t->next_stream - 2;
             if (rest.n > 0 && map64_get(&t->streams, stream))
-                t->options.stream(t->options.arg, GOSSIP_STREAM_BYTES, stream, (struct gossip_addr){ 0 }, rest);
+                t->options.event(t->options.arg, GOSSIP_STREAM_BYTES, stream, (struct gossip_addr){ 0 }, rest);
             buf_deinit(&in);
             return;
         }
@@ -239,7 +220,7 @@ static void conn_data(void *arg, struct str bytes)
     struct conn *c = arg;
     switch (c->kind) {
     case CONN_STREAM:
-        c->t->options.stream(c->t->options.arg, GOSSIP_STREAM_BYTES, c->stream, c->addr, bytes);
+        c->t->options.event(c->t->options.arg, GOSSIP_STREAM_BYTES, c->stream, c->addr, bytes);
         break;
     case CONN_FRAMES:
         conn_frames(c, bytes);
@@ -262,9 +243,9 @@ static void conn_closed(void *arg, const struct err *why)
             counter_add(&t->options.stats->tls_write_errors_stream, c->ours);
         conn_free(c);
         if (reason.code == ERR_NONE)
-            t->options.stream(t->options.arg, GOSSIP_STREAM_EOF, stream, addr, STR_EMPTY);
-        t->options.stream(t->options.arg, reason.code == ERR_UNAVAILABLE ? GOSSIP_STREAM_REFUSED : GOSSIP_STREAM_CLOSED, stream, addr,
-                          reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
+            t->options.event(t->options.arg, GOSSIP_STREAM_EOF, stream, addr, STR_EMPTY);
+        t->options.event(t->options.arg, reason.code == ERR_UNAVAILABLE ? GOSSIP_STREAM_REFUSED : GOSSIP_STREAM_CLOSED, stream, addr,
+                         reason.code == ERR_NONE ? STR_EMPTY : err_text(&reason));
         return;
     }
     if (c->kind == CONN_POOL && reason.code != ERR_NONE)
@@ -296,7 +277,7 @@ static struct tls_server *on_tls(void *arg)
 static void on_packet(void *arg, const struct addr *from, struct str bytes)
 {
     struct transport *t = arg;
-    t->options.packet(t->options.arg, from_addr(from), bytes);
+    t->options.event(t->options.arg, GOSSIP_PACKET, 0, from_addr(from), bytes);
 }
 
 /* Both on one port. With port 0 the listener picks one, which may be taken for datagrams: then another. */
@@ -429,7 +410,7 @@ void transport_send(struct transport *t, struct gossip_addr to, struct str packe
         struct addr dest = to_addr(to);
         struct err err;
         if (!udp_send(t->udp, &dest, packet, &err) && err.code != ERR_UNAVAILABLE)
-            t->options.packet_failed(t->options.arg, to);
+            t->options.event(t->options.arg, GOSSIP_PACKET_FAILED, 0, to, STR_EMPTY);
         return;
     }
     buf_reset(&t->frame);
