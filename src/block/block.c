@@ -45,19 +45,14 @@ static void block_free(struct block *b)
 
 static uint64_t small_file_bytes(struct block *b, const char *name)
 {
-    struct path p = { 0 };
-    struct fs_stat st = { 0 };
+    struct fs_stat st;
     struct err ignored;
-    if (!b->fs->stat(b->fs, path_set(&p, "%.*s/%s", STR_ARG(buf_view(&b->dir.text)), name), &st, &ignored))
-        st.size_bytes = 0;
-    path_deinit(&p);
-    return st.size_bytes;
+    return b->fs->stat(b->fs, PATH("%s/%s", b->dir.text.p, name), &st, &ignored) ? st.size_bytes : 0;
 }
 
 struct block *block_open(struct fs *fs, struct str dir, struct err *err)
 {
     struct block *b = MEM_NEW(struct block);
-    struct path path = { 0 };
     atomic_init(&b->count, 1);
     lock_init(&b->tombstones_lock);
     b->fs = fs;
@@ -65,10 +60,9 @@ struct block *block_open(struct fs *fs, struct str dir, struct err *err)
     path_set(&b->dir, "%.*s", STR_ARG(dir));
     bool ok = block_meta_read(fs, dir, &b->meta, err);
     bool opened = ok;
-    ok = ok && file_map_open(&b->index_file, fs, path_set(&path, "%.*s/" NAME_INDEX, STR_ARG(dir)), err) &&
+    ok = ok && file_map_open(&b->index_file, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(dir)), err) &&
          index_reader_open(&b->index, b->index_file.map.p, b->index_file.map.n, err) &&
          segments_open(&b->chunks, fs, dir, err) && tombstones_read(fs, dir, &b->tombstones->t, err);
-    path_deinit(&path);
     if (ok) {
         b->size_bytes = b->index_file.map.n + b->chunks.bytes + small_file_bytes(b, NAME_META) +
                         small_file_bytes(b, NAME_TOMBSTONES);
@@ -78,6 +72,11 @@ struct block *block_open(struct fs *fs, struct str dir, struct err *err)
         err_wrap(err, "open block %s", b->meta.ulid.text);
     block_free(b);
     return NULL;
+}
+
+int block_cmp(const void *a, const void *b)
+{
+    return block_meta_cmp(&(*(struct block *const *)a)->meta, &(*(struct block *const *)b)->meta);
 }
 
 struct block *block_retain(struct block *b)

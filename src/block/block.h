@@ -37,6 +37,7 @@ struct block {
 };
 /* Opens <dir>; ERR_CORRUPT where a checksum or a bound is broken. */
 MUST_CHECK struct block *block_open(struct fs *fs, struct str dir, struct err *err);
+int block_cmp(const void *a, const void *b); /* for qsort() of pointers: as block_meta_cmp() */
 struct block *block_retain(struct block *b);
 void block_release(struct block *b);
 struct shared_tombstones *block_tombstones(struct block *b); /* retained; tombstones_release() */
@@ -60,7 +61,6 @@ struct block_chunk {
 struct block_writer {
     struct fs *fs;
     struct path final, tmp; /* <parent>/<ULID> and the same with .tmp-for-creation */
-    struct path scratch;
     struct segments_writer chunks;
     struct index_writer index;
     struct block_stats stats;

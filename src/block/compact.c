@@ -12,6 +12,8 @@
 #include "base/mem.h"
 #include "block/rechunk.h"
 
+#include <stdlib.h>
+
 #define TRAIL_BYTES (128u << 10) /* of each file: read, and still in memory */
 #define SWEEP_BYTES (4u << 20)   /* of series: then all pages of the index go */
 
@@ -82,22 +84,17 @@ static bool merge_symbols(struct merge *m, struct err *err)
     }
 }
 
+static int by_text(const void *a, const void *b)
+{
+    return str_cmp(*(const struct str *)a, *(const struct str *)b);
+}
+
 static bool number_of_text(const struct merge *m, struct str text, uint32_t *number)
 {
-    size_t low = 0, high = m->texts_count;
-    while (low < high) {
-        size_t mid = low + (high - low) / 2;
-        int c = str_cmp(m->texts[mid], text);
-        if (c == 0) {
-            *number = (uint32_t)mid;
-            return true;
-        }
-        if (c < 0)
-            low = mid + 1;
-        else
-            high = mid;
-    }
-    return false;
+    const struct str *found = m->texts_count ? bsearch(&text, m->texts, m->texts_count, sizeof text, by_text) : NULL;
+    if (found)
+        *number = (uint32_t)(found - m->texts);
+    return found != NULL;
 }
 
 /* ---- sources ---- */
@@ -288,13 +285,8 @@ bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks
     *written = false;
     bool ok = merge_symbols(&m, err) &&
               block_writer_open(&m.writer, fs, parent, &meta->ulid, m.texts, m.texts_count, err);
-    if (ok) {
-        ok = open_sources(&m, err) && merge_all(&m, err);
-        if (ok)
-            ok = block_writer_finish(&m.writer, meta, written, err);
-        else
-            block_writer_abandon(&m.writer);
-    }
+    ok = ok && open_sources(&m, err) && merge_all(&m, err) && block_writer_finish(&m.writer, meta, written, err);
+    block_writer_abandon(&m.writer);
     merge_deinit(&m);
     return ok;
 }

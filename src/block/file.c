@@ -5,8 +5,18 @@
 #include "base/num.h"
 
 #include <stdarg.h>
+#include <stdio.h>
 
 #define AROUND_BYTES (256u << 10) /* before a page that is read: the system may map them again with it */
+
+struct str path_print(char out[PATH_BYTES], const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(out, PATH_BYTES, fmt, ap);
+    va_end(ap);
+    return str_c(out);
+}
 
 struct str path_set(struct path *p, const char *fmt, ...)
 {
@@ -29,7 +39,7 @@ bool file_out_open(struct file_out *o, struct fs *fs, struct str path, struct er
     return fs->open(fs, path, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &o->file, err);
 }
 
-void file_out_flush(struct file_out *o)
+static void file_out_flush(struct file_out *o)
 {
     if (o->pending.n && o->err.code == ERR_NONE && o->fs->write(o->fs, o->file, o->at, o->pending.p, o->pending.n, &o->err))
         o->at += o->pending.n;
@@ -108,26 +118,13 @@ void file_map_close(struct file_map *m)
 
 bool names_next(struct str *rest, struct str *name)
 {
-    if (rest->n == 0)
-        return false;
-    size_t n = str_find_byte(*rest, '\0');
-    if (n == STR_NPOS)
-        n = rest->n;
-    *name = str_of(rest->p, n);
-    *rest = str_from(*rest, n + 1);
-    return true;
+    return rest->n > 0 && str_split(rest, '\0', name);
 }
 
 bool name_number(struct str name, uint32_t *n)
 {
-    int64_t v;
-    if (name.n == 0 || name.n > 20)
-        return false;
-    for (size_t i = 0; i < name.n; i++) {
-        if (!ascii_is_digit(name.p[i]))
-            return false;
-    }
-    if (!num_parse_i64(name, 10, &v) || v < 0 || v > INT32_MAX)
+    uint64_t v;
+    if (name.n > 20 || !num_parse_u64(name, 10, &v) || v > INT32_MAX)
         return false;
     *n = (uint32_t)v;
     return true;

@@ -22,7 +22,13 @@
 #define SUFFIX_DELETION      ".tmp-for-deletion"
 #define SUFFIX_TMP           ".tmp"
 
-/* A path under construction: the text is NUL-terminated and valid until the next path_set(). */
+/* A path for the moment, as printf() makes it: NUL-terminated, and valid to the end of the enclosing block. One that is too long is
+ * cut at a length that the system still refuses. */
+#define PATH(...) path_print((char[PATH_BYTES]){ 0 }, __VA_ARGS__)
+enum { PATH_BYTES = 4096 + 1 };
+struct str path_print(char out[PATH_BYTES], const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* One that is kept: the text is NUL-terminated and valid until the next path_set(). */
 struct path {
     struct buf text;
 };
@@ -47,7 +53,6 @@ static inline uint64_t file_out_size(const struct file_out *o)
 }
 /* Room to append into `pending` directly; flushes when it is full. */
 void file_out_append(struct file_out *o, const void *p, size_t n);
-void file_out_flush(struct file_out *o);
 /* What was appended from `at` on, n bytes at most, read into p. Empty after an error. */
 struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n);
 /* Flushes, syncs, closes. False: the first error of all. */

@@ -8,6 +8,23 @@
 
 #include <stdlib.h>
 
+static const struct {
+    const char *name;
+    size_t offset;
+} stats[] = {
+    { "numSamples", offsetof(struct block_stats, samples) },
+    { "numFloatSamples", offsetof(struct block_stats, float_samples) },
+    { "numHistogramSamples", offsetof(struct block_stats, histogram_samples) },
+    { "numSeries", offsetof(struct block_stats, series) },
+    { "numChunks", offsetof(struct block_stats, chunks) },
+    { "numTombstones", offsetof(struct block_stats, tombstones) },
+};
+
+struct block_meta block_meta_first(struct ulid u, int64_t mint, int64_t maxt)
+{
+    return (struct block_meta){ .ulid = u, .mint = mint, .maxt = maxt, .level = 1, .sources = mem_dup(&u, sizeof u), .sources_count = 1 };
+}
+
 void block_meta_deinit(struct block_meta *m)
 {
     mem_free(m->sources);
@@ -38,6 +55,17 @@ void block_meta_add_source(struct block_meta *m, const struct ulid *u)
     m->sources_count++;
 }
 
+bool block_meta_has_source(const struct block_meta *m, const struct ulid *u)
+{
+    return m->sources_count && bsearch(u, m->sources, m->sources_count, sizeof *u, ulid_cmp);
+}
+
+int block_meta_cmp(const void *x, const void *y)
+{
+    const struct block_meta *a = x, *b = y;
+    return a->mint != b->mint ? (a->mint < b->mint ? -1 : 1) : ulid_cmp(&a->ulid, &b->ulid);
+}
+
 void block_meta_add_parent(struct block_meta *m, const struct block_meta *parent)
 {
     m->parents = mem_realloc_array(m->parents, m->parents_count + 1, sizeof *m->parents);
@@ -47,24 +75,16 @@ void block_meta_add_parent(struct block_meta *m, const struct block_meta *parent
 
 /* ---- writing ---- */
 
-static void put_stat(struct buf *b, const char *name, uint64_t v, bool *any)
-{
-    if (v == 0)
-        return;
-    buf_printf(b, "%s\n\t\t\"%s\": %llu", *any ? "," : "", name, (unsigned long long)v);
-    *any = true;
-}
-
 static void put_stats(struct buf *b, const struct block_stats *s)
 {
     bool any = false;
     buf_c(b, "\t\"stats\": {");
-    put_stat(b, "numSamples", s->samples, &any);
-    put_stat(b, "numFloatSamples", s->float_samples, &any);
-    put_stat(b, "numHistogramSamples", s->histogram_samples, &any);
-    put_stat(b, "numSeries", s->series, &any);
-    put_stat(b, "numChunks", s->chunks, &any);
-    put_stat(b, "numTombstones", s->tombstones, &any);
+    for (size_t i = 0; i < ARRAY_LEN(stats); i++) {
+        const uint64_t *v = (const void *)((const char *)s + stats[i].offset);
+        if (*v)
+            buf_printf(b, "%s\n\t\t\"%s\": %llu", any ? "," : "", stats[i].name, (unsigned long long)*v);
+        any |= *v != 0;
+    }
     buf_c(b, any ? "\n\t},\n" : "},\n");
 }
 
@@ -124,34 +144,19 @@ void block_meta_encode(const struct block_meta *m, struct buf *b)
 
 /* ---- reading ---- */
 
-static bool read_u64(struct json_reader *r, uint64_t *v)
-{
-    int64_t i = 0;
-    if (!jr_i64(r, &i))
-        return false;
-    *v = i < 0 ? 0 : (uint64_t)i;
-    return true;
-}
-
 static void read_stats(struct json_reader *r, struct block_stats *s)
 {
     struct str key;
     jr_object(r);
     while (jr_member(r, &key)) {
-        if (str_eq(key, STR("numSamples")))
-            read_u64(r, &s->samples);
-        else if (str_eq(key, STR("numFloatSamples")))
-            read_u64(r, &s->float_samples);
-        else if (str_eq(key, STR("numHistogramSamples")))
-            read_u64(r, &s->histogram_samples);
-        else if (str_eq(key, STR("numSeries")))
-            read_u64(r, &s->series);
-        else if (str_eq(key, STR("numChunks")))
-            read_u64(r, &s->chunks);
-        else if (str_eq(key, STR("numTombstones")))
-            read_u64(r, &s->tombstones);
-        else
+        size_t i = 0;
+        int64_t v;
+        while (i < ARRAY_LEN(stats) && !str_eq(key, str_c(stats[i].name)))
+            i++;
+        if (i == ARRAY_LEN(stats))
             jr_skip(r);
+        else if (jr_i64(r, &v))
+            *(uint64_t *)(void *)((char *)s + stats[i].offset) = v < 0 ? 0 : (uint64_t)v;
     }
 }
 
@@ -164,11 +169,8 @@ static void read_ulid(struct json_reader *r, struct ulid *u)
 
 static void read_sources(struct json_reader *r, struct block_meta *m)
 {
-    if (jr_peek(r) == JR_NULL) {
-        jr_null(r);
+    if (jr_take_null(r) || !jr_array(r))
         return;
-    }
-    jr_array(r);
     while (jr_element(r) && m->sources_count < META_SOURCES_MAX) {
         struct ulid u;
         read_ulid(r, &u);
@@ -180,11 +182,8 @@ static void read_sources(struct json_reader *r, struct block_meta *m)
 static void read_parents(struct json_reader *r, struct block_meta *m)
 {
     struct str key;
-    if (jr_peek(r) == JR_NULL) {
-        jr_null(r);
+    if (jr_take_null(r) || !jr_array(r))
         return;
-    }
-    jr_array(r);
     while (jr_element(r) && m->parents_count < META_SOURCES_MAX) {
         struct block_meta p = { .ulid = { "00000000000000000000000000" } }; /* what upstream takes an absent one for */
         jr_object(r);
@@ -206,14 +205,9 @@ static void read_parents(struct json_reader *r, struct block_meta *m)
 static void read_hints(struct json_reader *r, struct block_meta *m)
 {
     struct str s;
-    if (jr_peek(r) == JR_NULL) {
-        jr_null(r);
+    if (jr_take_null(r) || !jr_array(r))
         return;
-    }
-    jr_array(r);
-    while (jr_element(r)) {
-        if (!jr_str(r, &s))
-            return;
+    while (jr_element(r) && jr_str(r, &s)) {
         m->from_out_of_order |= str_eq(s, STR("from-out-of-order"));
         m->from_stale_series |= str_eq(s, STR("from-stale-series"));
         m->from_selected_series |= str_eq(s, STR("from-selected-series"));
@@ -253,82 +247,50 @@ static void put_extra(struct buf *extra, struct str name, struct str json)
     buf_str(extra, json);
 }
 
-static void keep_unknown(struct json_reader *r, struct block_meta *m, struct str key)
-{
-    struct str raw;
-    if (jr_raw(r, &raw))
-        put_extra(&m->extra, key, raw);
-}
-
-typedef void extra_visit(void *arg, struct str name, struct str json);
-
-static void each_extra(const struct block_meta *m, extra_visit *visit, void *arg)
+/* The value of an unknown member; the others are appended to `others`, which may be NULL. */
+static bool split_extra(const struct block_meta *m, struct str name, struct str *json, struct buf *others)
 {
     struct arena a;
-    struct buf text = { 0 };
     struct json_reader r;
     struct str key, raw;
+    bool found = false;
     if (m->extra.n == 0)
-        return;
+        return false;
     arena_init(&a, ARENA_NO_LIMIT);
-    buf_printf(&text, "{%.*s}", (int)(m->extra.n - 1), m->extra.p + 1); /* it begins with a comma */
-    json_reader_init(&r, buf_view(&text), &a);
+    struct str text = arena_printf(&a, "{%s}", m->extra.p + 1); /* it begins with a comma */
+    json_reader_init(&r, text, &a);
     jr_object(&r);
-    while (jr_member(&r, &key) && jr_raw(&r, &raw))
-        visit(arg, key, str_of(m->extra.p + (raw.p - text.p), raw.n));
-    buf_deinit(&text);
-    arena_deinit(&a);
-}
-
-struct extra_search {
-    struct str name, json;
-    bool found;
-};
-
-static void find_extra(void *arg, struct str name, struct str json)
-{
-    struct extra_search *s = arg;
-    if (str_eq(name, s->name)) {
-        s->json = json;
-        s->found = true;
+    while (jr_member(&r, &key) && jr_raw(&r, &raw)) {
+        found |= str_eq(key, name);
+        if (str_eq(key, name))
+            *json = str_of(m->extra.p + (raw.p - text.p), raw.n);
+        else if (others)
+            put_extra(others, key, raw);
     }
+    arena_deinit(&a);
+    return found;
 }
 
 bool block_meta_extra(const struct block_meta *m, struct str name, struct str *json)
 {
-    struct extra_search s = { .name = name };
-    each_extra(m, find_extra, &s);
-    if (s.found)
-        *json = s.json;
-    return s.found;
-}
-
-struct extra_copy {
-    struct str without;
-    struct buf out;
-};
-
-static void copy_extra(void *arg, struct str name, struct str json)
-{
-    struct extra_copy *c = arg;
-    if (!str_eq(name, c->without))
-        put_extra(&c->out, name, json);
+    return split_extra(m, name, json, NULL);
 }
 
 void block_meta_set_extra(struct block_meta *m, struct str name, struct str json)
 {
-    struct extra_copy c = { .without = name };
-    each_extra(m, copy_extra, &c);
-    put_extra(&c.out, name, json);
+    struct buf extra = { 0 };
+    struct str before;
+    split_extra(m, name, &before, &extra);
+    put_extra(&extra, name, json);
     buf_deinit(&m->extra);
-    m->extra = c.out;
+    m->extra = extra;
 }
 
 bool block_meta_decode(struct str json, struct block_meta *m, struct err *err)
 {
     struct json_reader r;
     struct arena a;
-    struct str key;
+    struct str key, raw;
     int64_t version = 0;
     *m = (struct block_meta){ 0 };
     arena_init(&a, ARENA_NO_LIMIT);
@@ -347,8 +309,8 @@ bool block_meta_decode(struct str json, struct block_meta *m, struct err *err)
             read_compaction(&r, m);
         else if (str_eq(key, STR("version")))
             jr_i64(&r, &version);
-        else
-            keep_unknown(&r, m, key);
+        else if (jr_raw(&r, &raw))
+            put_extra(&m->extra, key, raw);
     }
     bool ok = jr_finish(&r, err);
     if (ok && version != 1)
@@ -363,24 +325,20 @@ bool block_meta_decode(struct str json, struct block_meta *m, struct err *err)
 
 bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *m, struct err *err)
 {
-    struct path path = { 0 };
     struct buf json = { 0 };
-    struct str p = path_set(&path, "%.*s/" NAME_META, STR_ARG(dir));
+    struct str p = PATH("%.*s/" NAME_META, STR_ARG(dir));
     bool ok = fs_read_file(fs, p, META_BYTES_MAX, &json, err) && block_meta_decode(buf_view(&json), m, err);
     if (!ok)
         err_wrap(err, "read %.*s", STR_ARG(p));
     buf_deinit(&json);
-    path_deinit(&path);
     return ok;
 }
 
 bool block_meta_write(struct fs *fs, struct str dir, const struct block_meta *m, struct err *err)
 {
-    struct path path = { 0 };
     struct buf json = { 0 };
     block_meta_encode(m, &json);
-    bool ok = fs_replace_file(fs, path_set(&path, "%.*s/" NAME_META, STR_ARG(dir)), buf_view(&json), err);
+    bool ok = fs_replace_file(fs, PATH("%.*s/" NAME_META, STR_ARG(dir)), buf_view(&json), err);
     buf_deinit(&json);
-    path_deinit(&path);
     return ok;
 }

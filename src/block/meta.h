@@ -32,9 +32,13 @@ struct block_meta {
 #define META_BYTES_MAX   (16u << 20)
 #define META_SOURCES_MAX 100000
 
+/* Of a block that is made of no others: level 1, its own source. */
+struct block_meta block_meta_first(struct ulid u, int64_t mint, int64_t maxt);
 void block_meta_deinit(struct block_meta *m);
 void block_meta_copy(const struct block_meta *m, struct block_meta *out);
 void block_meta_add_source(struct block_meta *m, const struct ulid *u); /* kept sorted and unique */
+bool block_meta_has_source(const struct block_meta *m, const struct ulid *u);
+int block_meta_cmp(const void *a, const void *b); /* for qsort(): by mint, then name */
 void block_meta_add_parent(struct block_meta *m, const struct block_meta *parent);
 /* False: such blocks do not count for the head's minValidTime. */
 static inline bool block_meta_is_in_order(const struct block_meta *m)

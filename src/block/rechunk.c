@@ -9,17 +9,9 @@
 #include "block/chunkenc/histogram.h"
 #include "block/chunkenc/xor.h"
 
-static void reserve(struct raw_samples *s, size_t extra)
-{
-    if (extra > s->capacity - s->n) {
-        s->capacity = mem_grow(s->capacity, s->n + extra);
-        s->v = mem_realloc_array(s->v, s->capacity, sizeof *s->v);
-    }
-}
-
 void raw_samples_push(struct raw_samples *s, const struct raw_sample *x)
 {
-    reserve(s, 1);
+    MEM_RESERVE(s->v, s->capacity, s->n + 1);
     s->v[s->n++] = *x;
 }
 
@@ -43,7 +35,7 @@ static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t m
     if (!chunk_decode(c->encoding, c->bytes, mint, maxt, columns, err))
         return false;
     columns_drop_intervals(columns, 0, 0, gone);
-    reserve(out, columns->n);
+    MEM_RESERVE(out->v, out->capacity, out->n + columns->n);
     for (size_t i = 0, at = out->n, n = columns->n; i < n; i++)
         out->v[at + i] = (struct raw_sample){ .t = columns->t[i], .v = f64_bits(columns->v[i]) };
     out->n += columns->n;

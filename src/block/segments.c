@@ -32,12 +32,11 @@ static bool open_file(struct segments_reader *r, struct fs *fs, struct str path,
 bool segments_open(struct segments_reader *r, struct fs *fs, struct str dir, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str name, rest;
     uint32_t number;
     size_t n = 0;
     *r = (struct segments_reader){ 0 };
-    bool ok = fs->list(fs, path_set(&path, "%.*s/" NAME_CHUNKS, STR_ARG(dir)), &names, err);
+    bool ok = fs->list(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(dir)), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
         n += name_number(name, &number);
     if (ok && n > SEGMENTS_MAX)
@@ -45,10 +44,9 @@ bool segments_open(struct segments_reader *r, struct fs *fs, struct str dir, str
     r->files = mem_alloc_array(ok ? n : 0, sizeof *r->files);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (name_number(name, &number))
-            ok = open_file(r, fs, path_set(&path, "%.*s/" NAME_CHUNKS "/%.*s", STR_ARG(dir), STR_ARG(name)), err);
+            ok = open_file(r, fs, PATH("%.*s/" NAME_CHUNKS "/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }
     buf_deinit(&names);
-    path_deinit(&path);
     if (!ok)
         segments_close(r);
     return ok;
@@ -119,17 +117,14 @@ void segments_scan_end(const struct segments_reader *r, struct segments_scan *s)
 bool segments_writer_open(struct segments_writer *w, struct fs *fs, struct str dir, struct err *err)
 {
     *w = (struct segments_writer){ .fs = fs, .limit_bytes = SEGMENT_BYTES_MAX };
-    w->dir_length = path_set(&w->path, "%.*s/" NAME_CHUNKS, STR_ARG(dir)).n;
-    return fs->mkdir(fs, buf_view(&w->path.text), err);
+    return fs->mkdir(fs, path_set(&w->dir, "%.*s/" NAME_CHUNKS, STR_ARG(dir)), err);
 }
 
 static bool cut(struct segments_writer *w, struct err *err)
 {
     if (w->out.file && !file_out_finish(&w->out, err))
         return false;
-    buf_truncate(&w->path.text, w->dir_length);
-    buf_printf(&w->path.text, "/%06u", ++w->number);
-    if (!file_out_open(&w->out, w->fs, buf_view(&w->path.text), err))
+    if (!file_out_open(&w->out, w->fs, PATH("%s/%06u", w->dir.text.p, ++w->number), err))
         return false;
     uint8_t head[SEGMENT_HEADER_BYTES] = { 0 };
     put_be32(head, SEGMENT_MAGIC);
@@ -182,9 +177,7 @@ bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks,
 
 bool segments_writer_finish(struct segments_writer *w, struct err *err)
 {
-    bool ok = !w->out.file || file_out_finish(&w->out, err);
-    buf_truncate(&w->path.text, w->dir_length);
-    ok = ok && w->fs->sync_dir(w->fs, buf_view(&w->path.text), err);
+    bool ok = (!w->out.file || file_out_finish(&w->out, err)) && w->fs->sync_dir(w->fs, buf_view(&w->dir.text), err);
     segments_writer_abandon(w);
     return ok;
 }
@@ -192,6 +185,6 @@ bool segments_writer_finish(struct segments_writer *w, struct err *err)
 void segments_writer_abandon(struct segments_writer *w)
 {
     file_out_abandon(&w->out);
-    path_deinit(&w->path);
+    path_deinit(&w->dir);
     *w = (struct segments_writer){ 0 };
 }

@@ -53,8 +53,7 @@ void segments_scan_end(const struct segments_reader *r, struct segments_scan *s)
 uint64_t segments_chunk_bytes(const struct chunk_bytes *c);
 struct segments_writer {
     struct fs *fs;
-    struct path path;
-    size_t dir_length;
+    struct path dir;
     struct file_out out;
     uint32_t number;      /* of the open file, from 1; 0: none yet */
     uint64_t limit_bytes; /* of a file */

@@ -118,18 +118,6 @@ struct tombstones *tombstones_clone(const struct tombstones *t)
 
 /* ---- bytes ---- */
 
-static void encode_entries(const struct tombstones *t, struct buf *out)
-{
-    const struct intervals *s;
-    for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;) {
-        for (size_t k = 0; k < s->n; k++) {
-            buf_uvarint(out, map64_key_at(&t->by_ref, i));
-            buf_varint(out, s->v[k].mint);
-            buf_varint(out, s->v[k].maxt);
-        }
-    }
-}
-
 static bool decode_entries(struct cursor c, struct tombstones *t, struct err *err)
 {
     while (cursor_more(&c)) {
@@ -144,8 +132,15 @@ static bool decode_entries(struct cursor c, struct tombstones *t, struct err *er
 
 void tombstones_encode_body(const struct tombstones *t, struct buf *out)
 {
+    const struct intervals *s;
     buf_byte(out, TOMBSTONES_VERSION);
-    encode_entries(t, out);
+    for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;) {
+        for (size_t k = 0; k < s->n; k++) {
+            buf_uvarint(out, map64_key_at(&t->by_ref, i));
+            buf_varint(out, s->v[k].mint);
+            buf_varint(out, s->v[k].maxt);
+        }
+    }
 }
 
 bool tombstones_decode_body(struct str bytes, struct tombstones *t, struct err *err)
@@ -158,9 +153,8 @@ bool tombstones_decode_body(struct str bytes, struct tombstones *t, struct err *
 void tombstones_encode(const struct tombstones *t, struct buf *out)
 {
     buf_be32(out, TOMBSTONES_MAGIC);
-    buf_byte(out, TOMBSTONES_VERSION);
-    size_t from = out->n;
-    encode_entries(t, out);
+    size_t from = out->n + 1; /* the version is not summed */
+    tombstones_encode_body(t, out);
     buf_be32(out, crc32c(0, out->p + from, out->n - from));
 }
 
@@ -179,34 +173,26 @@ bool tombstones_decode(struct str bytes, struct tombstones *t, struct err *err)
 
 bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t, struct err *err)
 {
-    struct path path = { 0 };
     struct buf bytes = { 0 };
     struct err own = { 0 };
-    struct str p = path_set(&path, "%.*s/" NAME_TOMBSTONES, STR_ARG(dir));
+    struct str p = PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir));
     *t = (struct tombstones){ 0 };
-    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &own);
-    if (!ok && own.code == ERR_NOT_FOUND) {
-        ok = true;
-    } else if (ok) {
-        ok = tombstones_decode(buf_view(&bytes), t, &own);
-    }
+    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &own) ? tombstones_decode(buf_view(&bytes), t, &own)
+                                                                      : own.code == ERR_NOT_FOUND;
     if (!ok) {
         tombstones_deinit(t);
         *err = own;
         err_wrap(err, "%.*s", STR_ARG(p));
     }
     buf_deinit(&bytes);
-    path_deinit(&path);
     return ok;
 }
 
 bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t, struct err *err)
 {
-    struct path path = { 0 };
     struct buf bytes = { 0 };
     tombstones_encode(t, &bytes);
-    bool ok = fs_replace_file(fs, path_set(&path, "%.*s/" NAME_TOMBSTONES, STR_ARG(dir)), buf_view(&bytes), err);
+    bool ok = fs_replace_file(fs, PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir)), buf_view(&bytes), err);
     buf_deinit(&bytes);
-    path_deinit(&path);
     return ok;
 }

@@ -20,6 +20,12 @@ static inline struct str ulid_str(const struct ulid *u)
 {
     return str_of(u->text, ULID_TEXT);
 }
+/* For qsort() and bsearch(), also of structs that begin with one. */
+static inline int ulid_cmp(const void *a, const void *b)
+{
+    return memcmp(a, b, ULID_TEXT);
+}
+
 static inline bool ulid_eq(const struct ulid *a, const struct ulid *b)
 {
     return memcmp(a->text, b->text, ULID_TEXT) == 0;

@@ -18,7 +18,7 @@ bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
     path_set(&w->final, "%.*s/%s", STR_ARG(parent), ulid->text);
     path_set(&w->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(parent), ulid->text);
     bool ok = fs->mkdir(fs, tmp_dir(w), err) && segments_writer_open(&w->chunks, fs, tmp_dir(w), err) &&
-              index_writer_open(&w->index, fs, path_set(&w->scratch, "%.*s/" NAME_INDEX, STR_ARG(tmp_dir(w))), err);
+              index_writer_open(&w->index, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(tmp_dir(w))), err);
     if (ok)
         index_writer_symbols(&w->index, symbols, symbols_count);
     else
@@ -102,7 +102,6 @@ void block_writer_abandon(struct block_writer *w)
     }
     path_deinit(&w->final);
     path_deinit(&w->tmp);
-    path_deinit(&w->scratch);
     mem_free(w->refs);
     mem_free(w->bytes);
     mem_free(w->index_chunks);

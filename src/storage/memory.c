@@ -15,7 +15,6 @@
 struct memory_series {
     size_t number;
     struct labels labels;
-    struct buf key;
     struct columns samples;
     bool has_last; /* of committed and pending samples */
     int64_t last_t;
@@ -32,6 +31,7 @@ struct memory_storage {
     struct storage base;
     struct arena arena;
     struct map by_key;
+    struct buf key; /* scratch */
     struct memory_series **series; /* by number */
     size_t n, capacity;
     struct memory_series **sorted; /* NULL: not made since a series was added */
@@ -66,28 +66,26 @@ enum counter_reset_hint stored_histogram_hint(struct arena *scratch, const struc
     return same && !float_histogram_is_reset(scratch, &now, prev) ? RESET_NO : RESET_UNKNOWN;
 }
 
-static void labels_key(struct buf *out, struct labels ls)
+/* Its key is left in st->key. */
+static struct memory_series *series_find(struct memory_storage *st, struct labels ls)
 {
+    buf_reset(&st->key);
     for (size_t i = 0; i < ls.n; i++) {
-        buf_str(out, ls.v[i].name);
-        buf_byte(out, '\xff');
-        buf_str(out, ls.v[i].value);
-        buf_byte(out, '\xff');
+        buf_str(&st->key, ls.v[i].name);
+        buf_byte(&st->key, '\xff');
+        buf_str(&st->key, ls.v[i].value);
+        buf_byte(&st->key, '\xff');
     }
+    return map_get(&st->by_key, buf_view(&st->key));
 }
 
 static struct memory_series *series_get(struct memory_storage *st, struct labels ls, series_ref *ref)
 {
-    struct buf key = { 0 };
-    labels_key(&key, ls);
-    struct memory_series *s = map_get(&st->by_key, buf_view(&key));
-    if (s) {
-        buf_deinit(&key);
-    } else {
+    struct memory_series *s = series_find(st, ls);
+    if (!s) {
         s = ARENA_NEW(&st->arena, struct memory_series);
         s->labels = labels_copy(&st->arena, ls);
-        s->key = key;
-        map_put(&st->by_key, buf_view(&s->key), s);
+        map_put(&st->by_key, arena_str(&st->arena, buf_view(&st->key)), s);
         MEM_RESERVE(st->series, st->capacity, st->n + 1);
         s->number = st->n;
         st->series[st->n++] = s;
@@ -135,15 +133,10 @@ static struct memory_series *target(struct appender *a, series_ref *ref, const s
     *s = APPEND_OK;
     if (*ref && *ref <= st->n)
         return st->series[*ref - 1];
-    if (!ls) {
-        *s = refuse(a, APPEND_UNKNOWN_SERIES);
-        return NULL;
-    }
-    if (ls->n == 0) {
-        *s = refuse(a, APPEND_BAD_LABELS);
-        return NULL;
-    }
-    return series_get(st, *ls, ref);
+    if (ls && ls->n)
+        return series_get(st, *ls, ref);
+    *s = refuse(a, ls ? APPEND_BAD_LABELS : APPEND_UNKNOWN_SERIES);
+    return NULL;
 }
 
 static enum append_status admit(struct appender *a, struct memory_series *s, int64_t t, bool histogram, double v)
@@ -261,11 +254,7 @@ static void memory_rollback(struct appender *base)
 
 static series_ref memory_find(struct appender *base, const struct labels *ls)
 {
-    struct memory_storage *st = appender_of(base)->st;
-    struct buf key = { 0 };
-    labels_key(&key, *ls);
-    const struct memory_series *s = map_get(&st->by_key, buf_view(&key));
-    buf_deinit(&key);
+    const struct memory_series *s = series_find(appender_of(base)->st, *ls);
     return s ? s->number + 1 : 0;
 }
 
@@ -380,33 +369,33 @@ static bool memory_select(struct querier *q, const struct matchers *ms, const st
     return true;
 }
 
-static void sort_unique(struct strs *s, size_t limit)
+/* The values of *name; name NULL: the names. */
+static struct strs list_labels(struct querier *q, const struct str *name, const struct matchers *ms, size_t limit)
 {
-    size_t n = 0;
-    str_sort(s->v, s->n);
-    for (size_t i = 0; i < s->n && (limit == 0 || n < limit); i++) {
-        if (n == 0 || !str_eq(s->v[n - 1], s->v[i]))
-            s->v[n++] = s->v[i];
+    const struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
+    struct strs all = { 0 };
+    size_t capacity = 0, n = 0;
+    for (size_t i = 0; i < st->n; i++) {
+        const struct labels ls = st->series[i]->labels;
+        if (ms && !matchers_match(ms, ls))
+            continue;
+        ARENA_RESERVE(q->arena, all.v, capacity, all.n + ls.n);
+        for (size_t k = 0; k < ls.n; k++)
+            if (!name || str_eq(ls.v[k].name, *name))
+                all.v[all.n++] = name ? ls.v[k].value : ls.v[k].name;
     }
-    s->n = n;
-}
-
-static bool accepted(const struct matchers *ms, const struct memory_series *s)
-{
-    return !ms || matchers_match(ms, s->labels);
+    str_sort(all.v, all.n);
+    for (size_t i = 0; i < all.n && (limit == 0 || n < limit); i++)
+        if (n == 0 || !str_eq(all.v[n - 1], all.v[i]))
+            all.v[n++] = all.v[i];
+    return (struct strs){ all.v, n };
 }
 
 static bool memory_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
                                 struct strs *out, struct err *err)
 {
     (void)err;
-    struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
-    *out = (struct strs){ .v = arena_alloc_array(q->arena, st->n + 1, sizeof(struct str)) };
-    for (size_t i = 0; i < st->n; i++) {
-        if (accepted(ms, st->series[i]) && labels_has(st->series[i]->labels, name))
-            out->v[out->n++] = labels_get(st->series[i]->labels, name);
-    }
-    sort_unique(out, limit);
+    *out = list_labels(q, &name, ms, limit);
     return true;
 }
 
@@ -414,17 +403,7 @@ static bool memory_label_names(struct querier *q, const struct matchers *ms, siz
                                struct err *err)
 {
     (void)err;
-    struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
-    size_t total = 0;
-    for (size_t i = 0; i < st->n; i++)
-        total += st->series[i]->labels.n;
-    *out = (struct strs){ .v = arena_alloc_array(q->arena, total + 1, sizeof(struct str)) };
-    for (size_t i = 0; i < st->n; i++) {
-        struct labels ls = st->series[i]->labels;
-        for (size_t j = 0; accepted(ms, st->series[i]) && j < ls.n; j++)
-            out->v[out->n++] = ls.v[j].name;
-    }
-    sort_unique(out, limit);
+    *out = list_labels(q, NULL, ms, limit);
     return true;
 }
 
@@ -457,11 +436,7 @@ static bool memory_exemplars(struct querier *q, const struct matchers *sets, siz
 
 static bool memory_querier_metadata(struct querier *q, struct labels series, struct series_metadata *out)
 {
-    struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
-    struct buf key = { 0 };
-    labels_key(&key, series);
-    const struct memory_series *s = map_get(&st->by_key, buf_view(&key));
-    buf_deinit(&key);
+    const struct memory_series *s = series_find(container_of(q, struct memory_querier, base)->st, series);
     if (!s || !s->has_metadata)
         return false;
     *out = s->metadata;
@@ -496,19 +471,13 @@ static bool memory_querier(struct storage *st, struct arena *a, int64_t mint, in
 static bool memory_start_time(struct storage *base, int64_t *t)
 {
     struct memory_storage *st = container_of(base, struct memory_storage, base);
-    bool any = false;
+    *t = INT64_MAX;
     for (size_t i = 0; i < st->n; i++) {
         const struct columns *c = &st->series[i]->samples;
-        if (c->n && (!any || c->t[0] < *t)) {
-            *t = c->t[0];
-            any = true;
-        }
-        if (c->hn && (!any || c->ht[0] < *t)) {
-            *t = c->ht[0];
-            any = true;
-        }
+        *t = c->n && c->t[0] < *t ? c->t[0] : *t;
+        *t = c->hn && c->ht[0] < *t ? c->ht[0] : *t;
     }
-    return any;
+    return *t != INT64_MAX;
 }
 
 static const struct storage_ops memory_ops = {
@@ -532,12 +501,12 @@ void memory_storage_free(struct storage *base)
     struct memory_storage *st = container_of(base, struct memory_storage, base);
     for (size_t i = 0; i < st->n; i++) {
         columns_deinit(&st->series[i]->samples);
-        buf_deinit(&st->series[i]->key);
         mem_free(st->series[i]->exemplars);
     }
     mem_free(st->series);
     mem_free(st->sorted);
     map_deinit(&st->by_key);
+    buf_deinit(&st->key);
     arena_deinit(&st->arena);
     mem_free(st);
 }

@@ -357,20 +357,30 @@ static bool merged_next(struct series_set *set, struct series **out, struct err 
 
 static const struct series_set_ops merged_set_ops = { .next = merged_next };
 
-static struct merged_set *merged_set_new(struct arena *a, struct series_set **v, size_t n, struct str **warnings)
+/* With room for n sources. */
+static struct merged_set *merged_set_new(struct arena *a, size_t n)
 {
     struct merged_set *m = ARENA_NEW(a, struct merged_set);
-    *m = (struct merged_set){ .base = { .ops = &merged_set_ops }, .arena = a, .n = n, .sources = n };
+    *m = (struct merged_set){ .base = { .ops = &merged_set_ops }, .arena = a };
     m->heads = arena_alloc_array(a, n + 1, sizeof *m->heads);
     m->equal = arena_alloc_array(a, n + 1, sizeof *m->equal);
-    for (size_t i = 0; i < n; i++)
-        m->heads[i] = (struct source_head){ .set = v[i], .order = i, .warning = warnings ? warnings[i] : NULL };
     return m;
+}
+
+static void merged_set_add(struct merged_set *m, struct series_set *set, int64_t apart_ms, struct str *warning)
+{
+    m->heads[m->n] = (struct source_head){ .set = set, .order = m->n, .apart_ms = apart_ms, .warning = warning };
+    m->sources = ++m->n;
 }
 
 struct series_set *merge_series_sets(struct arena *a, struct series_set **v, size_t n)
 {
-    return n == 1 ? v[0] : &merged_set_new(a, v, n, NULL)->base;
+    if (n == 1)
+        return v[0];
+    struct merged_set *m = merged_set_new(a, n);
+    for (size_t i = 0; i < n; i++)
+        merged_set_add(m, v[i], 0, NULL);
+    return &m->base;
 }
 
 /* ---- one querier from several ---- */
@@ -410,23 +420,16 @@ static bool merged_select(struct querier *q, const struct matchers *ms, const st
     struct merged_querier *m = merged_of(q);
     struct select_hints own_hints = hints ? *hints : (struct select_hints){ 0 };
     own_hints.unsorted = false; /* merging reads in order */
-    struct series_set **sets = arena_alloc_array(q->arena, m->n + 1, sizeof(struct series_set *));
-    struct str **warnings = arena_alloc_array(q->arena, m->n + 1, sizeof(struct str *));
-    int64_t *apart = arena_alloc_array(q->arena, m->n + 1, sizeof *apart);
-    size_t n = 0;
+    struct merged_set *all = merged_set_new(q->arena, m->n);
     for (size_t i = 0; i < m->n; i++) {
         struct merged_source *s = &m->v[i];
+        struct series_set *one;
         struct err own = { 0 };
-        if (querier_select(s->querier, ms, &own_hints, &sets[n], &own)) {
-            apart[n] = s->apart_ms;
-            warnings[n++] = s->optional ? &s->warning : NULL;
-        } else if (!tolerate(m, s, &own, err)) {
+        if (querier_select(s->querier, ms, &own_hints, &one, &own))
+            merged_set_add(all, one, s->apart_ms, s->optional ? &s->warning : NULL);
+        else if (!tolerate(m, s, &own, err))
             return false;
-        }
     }
-    struct merged_set *all = merged_set_new(q->arena, sets, n, warnings);
-    for (size_t i = 0; i < n; i++)
-        all->heads[i].apart_ms = apart[i];
     *set = &all->base;
     return true;
 }
@@ -449,15 +452,17 @@ static struct strs strs_union(struct arena *a, struct strs x, struct strs y, siz
     return out;
 }
 
-static bool merged_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
-                                struct strs *out, struct err *err)
+/* The values of *name; name NULL: the names. */
+static bool merged_labels(struct querier *q, const struct str *name, const struct matchers *ms, size_t limit, struct strs *out,
+                          struct err *err)
 {
     struct merged_querier *m = merged_of(q);
     *out = (struct strs){ 0 };
     for (size_t i = 0; i < m->n; i++) {
+        struct querier *source = m->v[i].querier;
         struct strs part = { 0 };
         struct err own = { 0 };
-        if (querier_label_values(m->v[i].querier, name, ms, limit, &part, &own))
+        if (name ? querier_label_values(source, *name, ms, limit, &part, &own) : querier_label_names(source, ms, limit, &part, &own))
             *out = strs_union(q->arena, *out, part, limit);
         else if (!tolerate(m, &m->v[i], &own, err))
             return false;
@@ -465,20 +470,16 @@ static bool merged_label_values(struct querier *q, struct str name, const struct
     return true;
 }
 
+static bool merged_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
+                                struct strs *out, struct err *err)
+{
+    return merged_labels(q, &name, ms, limit, out, err);
+}
+
 static bool merged_label_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
                                struct err *err)
 {
-    struct merged_querier *m = merged_of(q);
-    *out = (struct strs){ 0 };
-    for (size_t i = 0; i < m->n; i++) {
-        struct strs part = { 0 };
-        struct err own = { 0 };
-        if (querier_label_names(m->v[i].querier, ms, limit, &part, &own))
-            *out = strs_union(q->arena, *out, part, limit);
-        else if (!tolerate(m, &m->v[i], &own, err))
-            return false;
-    }
-    return true;
+    return merged_labels(q, NULL, ms, limit, out, err);
 }
 
 static struct exemplar_series exemplars_join(struct arena *a, const struct exemplar_series *x,

@@ -15,7 +15,7 @@ static bool log_tombstones(struct head *h, const struct buf *record, struct err 
     return !h->has_wal || record->n <= 1 || wal_log(&h->wal, &item, 1, err);
 }
 
-bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt, struct err *err)
+static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt, struct err *err)
 {
     struct arena a;
     struct buf record = { 0 };
@@ -86,15 +86,9 @@ static bool bounds_the_log(const struct tsdb *db, const struct block *b)
 
 static bool clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err)
 {
-    struct block_meta meta = {
-        .ulid = tsdb_new_ulid(db, now),
-        .mint = b->meta.mint,
-        .maxt = b->meta.maxt,
-        .level = 1,
-        .from_out_of_order = b->meta.from_out_of_order,
-    };
+    struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), b->meta.mint, b->meta.maxt);
     bool written = false;
-    block_meta_add_source(&meta, &meta.ulid);
+    meta.from_out_of_order = b->meta.from_out_of_order;
     block_meta_add_parent(&meta, &b->meta);
     struct stopwatch w = stopwatch_start();
     bool ok = compact_blocks(db->fs, tsdb_dir(db), &b, 1, &meta, NULL, &written, err);
@@ -131,13 +125,12 @@ static bool clean(struct storage *st, wall_ms now, struct err *err)
 static bool link_files(struct fs *fs, struct str from, struct str to, struct err *err)
 {
     struct buf names = { 0 };
-    struct path a = { 0 }, b = { 0 };
     struct str rest, name;
     bool ok = fs->mkdir(fs, to, err) && fs->list(fs, from, &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         struct fs_stat st;
-        struct str src = path_set(&a, "%.*s/%.*s", STR_ARG(from), STR_ARG(name));
-        struct str dst = path_set(&b, "%.*s/%.*s", STR_ARG(to), STR_ARG(name));
+        struct str src = PATH("%.*s/%.*s", STR_ARG(from), STR_ARG(name));
+        struct str dst = PATH("%.*s/%.*s", STR_ARG(to), STR_ARG(name));
         ok = fs->stat(fs, src, &st, err);
         if (!ok)
             break;
@@ -153,8 +146,6 @@ static bool link_files(struct fs *fs, struct str from, struct str to, struct err
         }
     }
     buf_deinit(&names);
-    path_deinit(&a);
-    path_deinit(&b);
     return ok && fs->sync_dir(fs, to, err);
 }
 
@@ -164,9 +155,7 @@ static bool snapshot_head(struct tsdb *db, wall_ms now, struct str dir, struct e
     bool written = false;
     if (head_is_empty(h))
         return true;
-    struct block_meta meta = { .ulid = tsdb_new_ulid(db, now), .mint = time_load(&h->mint),
-                               .maxt = time_load(&h->maxt) + 1, .level = 1 };
-    block_meta_add_source(&meta, &meta.ulid);
+    struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), time_load(&h->mint), time_load(&h->maxt) + 1);
     bool ok = head_write_block(h, dir, meta.mint, meta.maxt, &meta, &written, err);
     block_meta_deinit(&meta);
     return ok;
@@ -175,7 +164,6 @@ static bool snapshot_head(struct tsdb *db, wall_ms now, struct str dir, struct e
 static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf *name, struct err *err)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
-    struct path dir = { 0 }, to = { 0 };
     struct civil c;
     size_t from = name->n;
     if (db->o.read_only)
@@ -184,82 +172,61 @@ static bool snapshot(struct storage *st, wall_ms now, bool skip_head, struct buf
     civil_from_unix(now / 1000, 0, 0, &c);
     buf_printf(name, "%04lld%02d%02dT%02d%02d%02dZ-%016llx", (long long)c.year, c.month, c.day, c.hour, c.minute, c.second,
                (unsigned long long)rng_u64(&db->rng));
-    struct str made = path_set(&dir, "%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
-                               STR_ARG(str_from(buf_view(name), from)));
+    struct str made = PATH("%.*s/" NAME_SNAPSHOTS "/%.*s", STR_ARG(tsdb_dir(db)),
+                           STR_ARG(str_from(buf_view(name), from)));
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     bool ok = fs_mkdir_all(db->fs, made, err);
     for (size_t i = 0; ok && i < l.n; i++)
         ok = link_files(db->fs, buf_view(&l.v[i]->dir.text),
-                        path_set(&to, "%.*s/%s", STR_ARG(made), l.v[i]->meta.ulid.text), err) ||
+                        PATH("%.*s/%s", STR_ARG(made), l.v[i]->meta.ulid.text), err) ||
              err_wrap(err, "error snapshotting block");
     ok = ok && (skip_head || snapshot_head(db, now, made, err));
     block_list_release(&l);
     lock_give(&db->work);
     if (!ok)
         buf_truncate(name, from);
-    path_deinit(&dir);
-    path_deinit(&to);
     return ok;
 }
 
 /* ---- statistics ---- */
 
-struct top { /* the largest `limit`, kept as a heap with the least on top */
+struct top { /* the largest `limit`: twice as many are gathered, then the lesser half goes */
     struct storage_count *v;
     size_t n, limit;
+    struct storage_count least; /* of those that stayed; name.p NULL: none went yet */
 };
 
-static bool is_less(const struct storage_count *a, const struct storage_count *b)
+int storage_count_cmp(const void *x, const void *y)
 {
-    return a->value != b->value ? a->value < b->value : str_cmp(a->name, b->name) > 0;
+    const struct storage_count *a = x, *b = y;
+    return a->value != b->value ? (a->value > b->value ? -1 : 1) : str_cmp(a->name, b->name);
 }
 
-static void top_sift(struct top *t, size_t i)
+static struct top top_new(struct arena *a, size_t limit)
 {
-    for (;;) {
-        size_t least = i, l = 2 * i + 1, r = 2 * i + 2;
-        if (l < t->n && is_less(&t->v[l], &t->v[least]))
-            least = l;
-        if (r < t->n && is_less(&t->v[r], &t->v[least]))
-            least = r;
-        if (least == i)
-            return;
-        struct storage_count tmp = t->v[i];
-        t->v[i] = t->v[least];
-        t->v[least] = tmp;
-        i = least;
-    }
+    return (struct top){ .v = arena_alloc_array(a, 2 * limit + 1, sizeof(struct storage_count)), .limit = limit };
+}
+
+static void top_cut(struct top *t)
+{
+    qsort(t->v, t->n, sizeof *t->v, storage_count_cmp);
+    t->n = t->n < t->limit ? t->n : t->limit;
+    t->least = t->v[t->n ? t->n - 1 : 0];
 }
 
 static void top_push(struct top *t, struct str name, uint64_t value)
 {
-    struct storage_count c = { name, value };
-    if (t->n < t->limit) {
-        size_t i = t->n++;
-        t->v[i] = c;
-        while (i > 0 && is_less(&t->v[i], &t->v[(i - 1) / 2])) {
-            struct storage_count tmp = t->v[i];
-            t->v[i] = t->v[(i - 1) / 2];
-            t->v[(i - 1) / 2] = tmp;
-            i = (i - 1) / 2;
-        }
-    } else if (t->limit && is_less(&t->v[0], &c)) {
-        t->v[0] = c;
-        top_sift(t, 0);
-    }
-}
-
-static int descending(const void *x, const void *y)
-{
-    const struct storage_count *a = x, *b = y;
-    return is_less(a, b) ? 1 : is_less(b, a) ? -1 : 0;
+    const struct storage_count c = { name, value };
+    if (!t->least.name.p || storage_count_cmp(&c, &t->least) < 0)
+        t->v[t->n++] = c;
+    if (t->n > 2 * t->limit)
+        top_cut(t);
 }
 
 /* Sorted, with texts of its own: those of the symbol table may go. */
 static void top_finish(struct top *t, struct arena *a, struct storage_count **out, size_t *n)
 {
-    if (t->n)
-        qsort(t->v, t->n, sizeof *t->v, descending);
+    top_cut(t);
     for (size_t i = 0; i < t->n; i++)
         t->v[i].name = arena_str(a, t->v[i].name);
     *out = t->v;
@@ -285,13 +252,9 @@ static void status(struct storage *st, size_t limit, struct arena *a, struct sto
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct head *h = &db->head;
-    struct top metrics = { .limit = limit }, values = metrics, bytes = metrics, pairs = metrics;
+    struct top metrics = top_new(a, limit), values = top_new(a, limit), bytes = top_new(a, limit), pairs = top_new(a, limit);
     struct name_entry *n;
     *out = (struct storage_status){ .mint = time_load(&h->mint), .maxt = time_load(&h->maxt) };
-    metrics.v = arena_alloc_array(a, limit + 1, sizeof *metrics.v);
-    values.v = arena_alloc_array(a, limit + 1, sizeof *values.v);
-    bytes.v = arena_alloc_array(a, limit + 1, sizeof *bytes.v);
-    pairs.v = arena_alloc_array(a, limit + 1, sizeof *pairs.v);
     rwlock_take_read(&h->index_lock);
     out->series = h->series_count;
     for (size_t i = 0; (n = map64_next(&h->index.names, &i)) != NULL;) {
@@ -304,7 +267,7 @@ static void status(struct storage *st, size_t limit, struct arena *a, struct sto
             size += (uint64_t)value.n * e->ids.n;
             if (is_metric)
                 top_push(&metrics, value, e->ids.n);
-            if (pairs.n < limit || e->ids.n >= pairs.v[0].value)
+            if (e->ids.n >= pairs.least.value)
                 top_push(&pairs, arena_printf(a, "%.*s=%.*s", STR_ARG(name), STR_ARG(value)), e->ids.n);
         }
         out->label_pairs += n->count;
@@ -324,13 +287,11 @@ static struct strs block_metas(struct storage *st, struct arena *a)
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     struct strs out = { .v = arena_alloc_array(a, l.n + 1, sizeof(struct str)) };
-    struct buf json = { 0 };
     for (size_t i = 0; i < l.n; i++) {
-        buf_reset(&json);
+        struct buf json = { 0 };
         block_meta_encode(&l.v[i]->meta, &json);
-        out.v[out.n++] = arena_str(a, buf_view(&json));
+        out.v[out.n++] = arena_str_take(a, &json);
     }
-    buf_deinit(&json);
     block_list_release(&l);
     return out;
 }

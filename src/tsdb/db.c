@@ -20,18 +20,13 @@
 
 /* ---- blocks ---- */
 
-static bool block_overlaps(const struct block *b, int64_t mint, int64_t maxt)
-{
-    return b->meta.mint <= maxt && mint < b->meta.maxt;
-}
-
 struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt)
 {
     struct block_list l = { 0 };
     lock_take(&db->blocks_lock);
     l.v = mem_alloc_array(db->blocks_count, sizeof(struct block *));
     for (size_t i = 0; i < db->blocks_count; i++) {
-        if (block_overlaps(db->blocks[i], mint, maxt))
+        if (db->blocks[i]->meta.mint <= maxt && mint < db->blocks[i]->meta.maxt)
             l.v[l.n++] = block_retain(db->blocks[i]);
     }
     lock_give(&db->blocks_lock);
@@ -71,15 +66,13 @@ static struct block *already_open(struct tsdb *db, const struct ulid *u)
 
 static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, struct scan *s)
 {
-    struct path path = { 0 };
     struct err err = { 0 };
     struct block_meta meta;
-    struct str dir = path_set(&path, "%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name));
+    struct str dir = PATH("%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name));
     struct block *b = already_open(db, u);
     if (!b) {
         if (!block_meta_read(db->fs, dir, &meta, &err)) {
             log_error("Failed to read meta.json for a block during reload. Skipping", LOG_STR("dir", dir), LOG_ERR(&err));
-            path_deinit(&path);
             return;
         }
         block_meta_deinit(&meta);
@@ -94,15 +87,6 @@ static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, s
         s->corrupt[s->corrupt_n] = *u;
         s->corrupt_errs[s->corrupt_n++] = err;
     }
-    path_deinit(&path);
-}
-
-static int by_mint(const void *x, const void *y)
-{
-    const struct block *const *a = x, *const *b = y;
-    if ((*a)->meta.mint != (*b)->meta.mint)
-        return (*a)->meta.mint < (*b)->meta.mint ? -1 : 1;
-    return memcmp((*a)->meta.ulid.text, (*b)->meta.ulid.text, ULID_TEXT);
 }
 
 static bool scan_dir(struct tsdb *db, struct scan *s, struct err *err)
@@ -117,15 +101,13 @@ static bool scan_dir(struct tsdb *db, struct scan *s, struct err *err)
     }
     buf_deinit(&names);
     if (s->n)
-        qsort(s->v, s->n, sizeof(struct block *), by_mint);
+        qsort(s->v, s->n, sizeof(struct block *), block_cmp);
     return ok;
 }
 
 static void scan_deinit(struct scan *s)
 {
-    for (size_t i = 0; i < s->n; i++)
-        block_release(s->v[i]);
-    mem_free(s->v);
+    block_list_release(&(struct block_list){ s->v, s->n });
     mem_free(s->corrupt);
     mem_free(s->corrupt_errs);
 }
@@ -133,11 +115,9 @@ static void scan_deinit(struct scan *s)
 static uint64_t head_bytes(struct tsdb *db)
 {
     static const char *const dirs[] = { NAME_WAL, NAME_WBL, NAME_CHUNKS_HEAD };
-    struct path path = { 0 };
     uint64_t total = 0;
     for (size_t i = 0; i < ARRAY_LEN(dirs); i++)
-        total += wal_dir_bytes(db->fs, path_set(&path, "%.*s/%s", STR_ARG(tsdb_dir(db)), dirs[i]));
-    path_deinit(&path);
+        total += wal_dir_bytes(db->fs, PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), dirs[i]));
     return total;
 }
 
@@ -174,17 +154,15 @@ static void mark_gone(struct tsdb *db, struct scan *s, bool *gone)
 
 static void delete_block(struct tsdb *db, const struct block *b)
 {
-    struct path tmp = { 0 };
     struct err err = { 0 };
     struct str dir = buf_view(&b->dir.text);
-    struct str to = path_set(&tmp, "%.*s" SUFFIX_DELETION, STR_ARG(dir));
+    struct str to = PATH("%.*s" SUFFIX_DELETION, STR_ARG(dir));
     /* The new name first: a block that comes back after a crash must not have lost files. */
     if (!db->fs->rename(db->fs, dir, to, &err) || !db->fs->sync_dir(db->fs, tsdb_dir(db), &err) ||
         !fs_remove_tree(db->fs, to, &err))
         log_warn("Deleting a block failed", LOG_STR("dir", dir), LOG_ERR(&err));
     else
         log_info("Deleting obsolete block", LOG_CSTR("block", b->meta.ulid.text));
-    path_deinit(&tmp);
 }
 
 bool tsdb_reload(struct tsdb *db, struct err *err)
@@ -205,8 +183,9 @@ bool tsdb_reload(struct tsdb *db, struct err *err)
         mem_free(gone);
         return false;
     }
-    struct block **fresh = mem_alloc_array(s.n, sizeof(struct block *)), **old = db->blocks;
-    size_t n = 0, old_n = db->blocks_count;
+    struct block **fresh = mem_alloc_array(s.n, sizeof(struct block *));
+    struct block_list old = { db->blocks, db->blocks_count };
+    size_t n = 0;
     uint64_t bytes = 0;
     for (size_t i = 0; i < s.n; i++) {
         if (!gone[i] || db->o.read_only) {
@@ -224,9 +203,7 @@ bool tsdb_reload(struct tsdb *db, struct err *err)
         if (gone[i])
             delete_block(db, s.v[i]);
     }
-    for (size_t i = 0; i < old_n; i++)
-        block_release(old[i]);
-    mem_free(old);
+    block_list_release(&old);
     scan_deinit(&s);
     mem_free(gone);
     return true;
@@ -250,34 +227,26 @@ static bool is_leftover(struct str name)
 static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     struct err own = { 0 };
-    struct str dir = path_set(&path, "%.*s%s", STR_ARG(tsdb_dir(db)), sub);
-    bool ok = db->fs->list(db->fs, dir, &names, &own);
-    if (!ok && own.code == ERR_NOT_FOUND) {
-        buf_deinit(&names);
-        path_deinit(&path);
-        return true;
-    }
+    struct str dir = PATH("%.*s%s", STR_ARG(tsdb_dir(db)), sub);
+    bool ok = db->fs->list(db->fs, dir, &names, &own) || own.code == ERR_NOT_FOUND;
     if (!ok)
         *err = own;
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (!is_leftover(name))
             continue;
-        struct str p = path_set(&path, "%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));
+        struct str p = PATH("%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));
         log_info("Found and deleted tmp block dir", LOG_STR("dir", p));
         ok = fs_remove_tree(db->fs, p, err);
     }
     buf_deinit(&names);
-    path_deinit(&path);
     return ok;
 }
 
 static bool take_lock(struct tsdb *db, struct err *err)
 {
-    struct path path = { 0 };
-    struct str p = path_set(&path, "%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db)));
+    struct str p = PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db)));
     bool left = fs_exists(db->fs, p);
     gauge_set(&db->stats.clean_start, left ? 0 : 1);
     if (left)
@@ -285,35 +254,25 @@ static bool take_lock(struct tsdb *db, struct err *err)
     bool ok = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err);
     if (!ok)
         db->lock_file = NULL;
-    ok = ok && db->fs->lock(db->fs, db->lock_file, err);
-    if (!ok)
-        err_wrap(err, "lock DB directory");
-    path_deinit(&path);
-    return ok;
+    return (ok && db->fs->lock(db->fs, db->lock_file, err)) || err_wrap(err, "lock DB directory");
 }
 
 static void give_lock(struct tsdb *db)
 {
-    struct path path = { 0 };
     struct err err = { 0 };
     if (!db->lock_file)
         return;
-    if (!db->fs->remove(db->fs, path_set(&path, "%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db))), &err))
+    if (!db->fs->remove(db->fs, PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db))), &err))
         log_warn("Removing the lock file failed", LOG_ERR(&err));
     db->fs->close(db->fs, db->lock_file);
     db->lock_file = NULL;
-    path_deinit(&path);
 }
 
 static void forget_series_state(struct tsdb *db)
 {
-    struct path path = { 0 };
     struct err ignored;
-    struct str p = path_set(&path, "%.*s/" NAME_WAL "/" NAME_SERIES_STATE, STR_ARG(tsdb_dir(db)));
-    if (fs_exists(db->fs, p) && !db->fs->remove(db->fs, p, &ignored)) {
-        /* Newer servers check it against the log and ignore it. */
-    }
-    path_deinit(&path);
+    struct str p = PATH("%.*s/" NAME_WAL "/" NAME_SERIES_STATE, STR_ARG(tsdb_dir(db)));
+    (void)!fs_remove_tree(db->fs, p, &ignored); /* if it stays: newer servers check it against the log, and ignore it */
 }
 
 static int64_t min_valid_time(const struct tsdb *db)
@@ -398,9 +357,7 @@ static struct tsdb *make(const struct tsdb_options *options)
 static void destroy(struct tsdb *db)
 {
     head_deinit(&db->head);
-    for (size_t i = 0; i < db->blocks_count; i++)
-        block_release(db->blocks[i]);
-    mem_free(db->blocks);
+    block_list_release(&(struct block_list){ db->blocks, db->blocks_count });
     give_lock(db);
     lock_deinit(&db->work);
     mem_free(db->needs.v);
@@ -500,12 +457,10 @@ void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retentio
     struct err err = { 0 };
     struct head *h = &db->head;
     if (out_of_order_ms > 0 && !h->has_wbl && !db->o.read_only) {
-        struct path path = { 0 };
         struct wal_options o = { .segment_bytes = db->o.wal_segment_bytes, .pending_max_bytes = db->o.stalled_max_bytes };
-        h->has_wbl = wal_open(&h->wbl, db->fs, path_set(&path, "%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))), &o, &err);
+        h->has_wbl = wal_open(&h->wbl, db->fs, PATH("%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))), &o, &err);
         if (!h->has_wbl)
             log_error("Opening the write-behind log failed", LOG_ERR(&err));
-        path_deinit(&path);
     }
     atomic_store(&h->ooo_window, out_of_order_ms);
     set_retention(db, retention_ms, retention_bytes);

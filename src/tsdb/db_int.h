@@ -68,7 +68,7 @@ void block_list_release(struct block_list *l);
 /* Reads the directory again: new blocks open, replaced, deletable and too old ones go. Work lock. */
 MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
 struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now);
-void tsdb_ooo_compact(struct tsdb *db, wall_ms now);
+int storage_count_cmp(const void *a, const void *b); /* for qsort(): the largest first, then by name */
 void tsdb_watch_files(struct tsdb *db, enum wal_look how); /* of the head; mends what is damaged. Work lock */
 
 #endif

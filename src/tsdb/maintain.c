@@ -50,18 +50,11 @@ bool tsdb_catch_up(struct tsdb *db, struct err *err)
 
 /* ---- head ---- */
 
-static void fresh_meta(struct tsdb *db, wall_ms now, int64_t mint, int64_t maxt, struct block_meta *meta)
-{
-    *meta = (struct block_meta){ .ulid = tsdb_new_ulid(db, now), .mint = mint, .maxt = maxt, .level = 1 };
-    block_meta_add_source(meta, &meta->ulid);
-}
-
 /* One range of the head. False: it could not be done now. */
 static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
 {
     struct head *h = &db->head;
     struct err err = { 0 };
-    struct block_meta meta;
     bool written = false;
     /* Without blocks all old ranges go at once: an agent may have replayed a sample of any age. */
     int64_t mint = db->o.log_only ? time_load(&h->maxt) - h->o.block_ms / 2 * 3 : time_load(&h->mint), maxt = range_end(mint, h->o.block_ms);
@@ -74,7 +67,7 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
         return true;
     }
     counter_add(&db->stats.compactions_triggered, 1);
-    fresh_meta(db, now, mint, maxt, &meta);
+    struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
     struct stopwatch w = stopwatch_start();
     bool ok = head_write_block(h, tsdb_dir(db), mint, maxt, &meta, &written, &err) && (!written || tsdb_reload(db, &err));
     if (ok) {
@@ -176,9 +169,8 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t
     struct head *h = &db->head;
     bool ok = true;
     for (int64_t t = floor_range(mint, h->o.block_ms); ok && t <= maxt; t += h->o.block_ms) {
-        struct block_meta meta;
+        struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + h->o.block_ms);
         bool written = false;
-        fresh_meta(db, now, t, t + h->o.block_ms, &meta);
         meta.from_out_of_order = true;
         ok = head_write_ooo_block(h, tsdb_dir(db), t, t + h->o.block_ms, &meta, &written, err);
         counter_add(&db->stats.compactions, ok && written);
@@ -187,7 +179,7 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t
     return ok;
 }
 
-void tsdb_ooo_compact(struct tsdb *db, wall_ms now)
+static void compact_ooo(struct tsdb *db, wall_ms now)
 {
     struct head *h = &db->head;
     struct err err = { 0 };
@@ -232,22 +224,14 @@ static void finish_ooo(struct head *h)
 
 /* ---- blocks ---- */
 
-static void mark_failed(struct tsdb *db, struct block **v, size_t n)
-{
-    struct err err = { 0 };
-    for (size_t i = 0; i < n; i++) {
-        v[i]->meta.failed = true;
-        if (!block_meta_write(db->fs, buf_view(&v[i]->dir.text), &v[i]->meta, &err))
-            log_warn("Marking a block failed", LOG_ERR(&err));
-    }
-}
+enum mark { FAILED, DELETABLE /* nothing is left of them: they go at the next reload */ };
 
-/* Nothing of the parents is left: they go at the next reload. */
-static void mark_deletable(struct tsdb *db, struct block **v, size_t n)
+static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
 {
     struct err err = { 0 };
     for (size_t i = 0; i < n; i++) {
-        v[i]->meta.deletable = true;
+        v[i]->meta.failed |= as == FAILED;
+        v[i]->meta.deletable |= as == DELETABLE;
         if (!block_meta_write(db->fs, buf_view(&v[i]->dir.text), &v[i]->meta, &err))
             log_warn("Marking a block failed", LOG_ERR(&err));
     }
@@ -269,12 +253,12 @@ static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
         log_info("compact blocks", LOG_INT("count", n), LOG_INT("mint", meta.mint), LOG_INT("maxt", meta.maxt),
                  LOG_CSTR("ulid", ulid.text), LOG_F64("duration_seconds", stopwatch_seconds(w)));
         if (!written)
-            mark_deletable(db, v, n);
+            mark(db, v, n, DELETABLE);
     } else if (err.code != ERR_CANCELLED) {
         counter_add(&db->stats.compactions_failed, 1);
         log_error("compaction failed", LOG_ERR(&err));
         if (err.code == ERR_CORRUPT || err.code == ERR_INVALID)
-            mark_failed(db, v, n);
+            mark(db, v, n, FAILED);
     }
     block_meta_deinit(&meta);
     if (ok && !tsdb_reload(db, &err)) {
@@ -341,7 +325,7 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
         ;
     if (cut_to != INT64_MIN && !stopped(stop)) {
         cut_log(db, cut_to);
-        tsdb_ooo_compact(db, now);
+        compact_ooo(db, now);
         finish_ooo(h);
     }
     while (!stopped(stop) && !head_is_compactable(h) && merge_next(db, now, stop))

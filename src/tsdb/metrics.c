@@ -89,7 +89,6 @@ static void collect(void *stats, void *arg)
     struct tsdb_stats *s = stats;
     struct tsdb *db = arg;
     struct head *h = &db->head;
-    struct path path = { 0 };
     uint64_t symbols = 0;
     int64_t lowest = time_load(&h->mint);
     set_time(&s->head_mint, &s->head_mint_s, time_load(&h->mint));
@@ -104,8 +103,8 @@ static void collect(void *stats, void *arg)
     gauge_set(&s->symbol_bytes, (double)symbols); /* one byte a symbol is what a block's index keeps of it */
     gauge_set(&s->appenders, (double)isolation_appenders_count(&h->isolation));
     gauge_set(&s->wal_segment, (double)atomic_load_explicit(&h->wal.current_segment, memory_order_relaxed));
-    gauge_set(&s->wal_bytes, (double)wal_dir_bytes(db->fs, path_set(&path, "%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)))));
-    gauge_set(&s->head_chunks_bytes, (double)wal_dir_bytes(db->fs, path_set(&path, "%.*s/" NAME_CHUNKS_HEAD, STR_ARG(tsdb_dir(db)))));
+    gauge_set(&s->wal_bytes, (double)wal_dir_bytes(db->fs, PATH("%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)))));
+    gauge_set(&s->head_chunks_bytes, (double)wal_dir_bytes(db->fs, PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(tsdb_dir(db)))));
     follow(&s->wal_records, atomic_load_explicit(&h->wal.stats.records, memory_order_relaxed));
     follow(&s->wal_writes_failed, atomic_load_explicit(&h->wal.stats.failed_writes, memory_order_relaxed));
     follow(&s->wal_truncations, atomic_load_explicit(&h->wal.stats.truncations, memory_order_relaxed));
@@ -115,7 +114,6 @@ static void collect(void *stats, void *arg)
     gauge_set(&s->exemplars, (double)exemplar_ring_count(h->exemplars));
     gauge_set(&s->exemplars_max, (double)exemplar_ring_max(h->exemplars));
     gauge_set(&s->stalled, tsdb_is_stalled(db) ? 1 : 0);
-    path_deinit(&path);
 }
 
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r)

@@ -15,7 +15,6 @@
 #include "tsdb/outline_int.h"
 #include "tsdb/unsent_int.h"
 #include "tsdb/wal/checkpoint_int.h"
-#include "wire/snappy.h"
 
 #define IDLE_RECORDS 1024 /* that give nothing, before the reader has its turn again */
 
@@ -69,7 +68,7 @@ static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uin
 static bool begin_checkpoint(struct tsdb_tail *t, uint32_t number, struct err *err)
 {
     struct wal_segments s = { 0 };
-    struct str dir = checkpoint_path(&t->dir, wal_dir(t), number);
+    struct str dir = path_set(&t->dir, "%s", CHECKPOINT_PATH(wal_dir(t), number).p);
     t->has_checkpoint = t->in_checkpoint = true;
     t->checkpoint = number;
     bool ok = wal_segments_list(t->db->fs, dir, &s, err) && (s.n == 0 || open_reader(t, dir, s.v[0], s.v[s.n - 1], 0, err));
@@ -83,12 +82,12 @@ static bool begin_outline(struct tsdb_tail *t, struct err *err)
     struct tsdb *db = t->db;
     struct buf bytes = { 0 };
     struct outline o;
-    bool ok = fs_read_file(db->fs, unsent_path(&t->dir, db, NAME_OUTLINES, t->segment), OUTLINE_BYTES_MAX, &bytes, err) &&
+    bool ok = fs_read_file(db->fs, UNSENT_PATH(db, NAME_OUTLINES, t->segment), OUTLINE_BYTES_MAX, &bytes, err) &&
               outline_decode(buf_view(&bytes), &o, err);
     buf_deinit(&bytes);
     if (!ok)
         return false;
-    bool kept = fs_exists(db->fs, unsent_path(&t->dir, db, NAME_KEPT_SEGMENTS, t->segment));
+    bool kept = fs_exists(db->fs, UNSENT_PATH(db, NAME_KEPT_SEGMENTS, t->segment));
     t->outline = outline_reader_new(&db->base, &o, t->segment, kept ? NULL : &t->start);
     return !kept || open_reader(t, path_set(&t->dir, "%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), t->segment, t->segment, 0, err);
 }
@@ -163,11 +162,7 @@ static bool is_empty(const struct tail_batch *b)
 /* Whether the record would give nothing: what is read only for its series is mostly samples. */
 static bool is_idle(const struct tsdb_tail *t, struct str packed)
 {
-    uint8_t type = 0;
-    if (t->reader.compression == WAL_PLAIN && packed.n)
-        type = (uint8_t)packed.p[0];
-    else if (t->reader.compression != WAL_SNAPPY || !snappy_first_byte(packed, &type))
-        return false;
+    const uint8_t type = wal_reader_type(&t->reader, packed);
     return record_has_times(type) || type == RECORD_TOMBSTONES;
 }
 

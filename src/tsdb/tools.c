@@ -23,25 +23,16 @@ static struct tsdb_block_info info_of(const struct block *b, struct arena *a)
     };
 }
 
-static int by_mint(const void *x, const void *y)
-{
-    const struct block *const *a = x, *const *b = y;
-    if ((*a)->meta.mint != (*b)->meta.mint)
-        return (*a)->meta.mint < (*b)->meta.mint ? -1 : 1;
-    return memcmp((*a)->meta.ulid.text, (*b)->meta.ulid.text, ULID_TEXT);
-}
-
 static bool open_all(struct fs *fs, struct str dir, struct block_list *l, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     struct ulid u;
     bool ok = fs->list(fs, dir, &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (!ulid_parse(name, &u))
             continue;
-        struct block *b = block_open(fs, path_set(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
+        struct block *b = block_open(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
         ok = b != NULL;
         if (ok) {
             l->v = mem_realloc_array(l->v, l->n + 1, sizeof(struct block *));
@@ -49,9 +40,8 @@ static bool open_all(struct fs *fs, struct str dir, struct block_list *l, struct
         }
     }
     if (l->n)
-        qsort(l->v, l->n, sizeof(struct block *), by_mint);
+        qsort(l->v, l->n, sizeof(struct block *), block_cmp);
     buf_deinit(&names);
-    path_deinit(&path);
     return ok;
 }
 
@@ -90,20 +80,12 @@ static struct tally *tally_of(struct tallies *t, struct str key)
     return x;
 }
 
-static int by_value(const void *x, const void *y)
-{
-    const struct storage_count *a = x, *b = y;
-    if (a->value != b->value)
-        return a->value > b->value ? -1 : 1;
-    return str_cmp(a->name, b->name);
-}
-
 /* Sorts, cuts and copies texts. */
 static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *a, struct storage_count **out,
                         size_t *out_n)
 {
     if (n)
-        qsort(v, n, sizeof *v, by_value);
+        qsort(v, n, sizeof *v, storage_count_cmp);
     *out_n = n < limit ? n : limit;
     *out = arena_alloc_array(a, *out_n + 1, sizeof **out);
     for (size_t i = 0; i < *out_n; i++)
@@ -215,8 +197,8 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
     struct querier *q = block_querier(x->block, &a, INT64_MIN, INT64_MAX);
     bool ok = querier_label_names(q, ms, 0, &names, err);
     x->out->names = ok ? names.n : 0;
-    struct storage_count *lengths = mem_alloc_array(x->out->names, sizeof *lengths);
-    struct storage_count *counts = mem_alloc_array(x->out->names, sizeof *counts);
+    struct storage_count *lengths = arena_alloc_array(&a, x->out->names, sizeof *lengths);
+    struct storage_count *counts = arena_alloc_array(&a, x->out->names, sizeof *counts);
     struct storage_count *metrics = NULL;
     size_t metrics_n = 0;
     for (size_t i = 0; ok && i < names.n; i++) {
@@ -227,7 +209,7 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
             lengths[i].value += values.v[k].n;
         if (!ok || !str_eq(names.v[i], STR("__name__")))
             continue;
-        metrics = mem_alloc_array(values.n, sizeof *metrics);
+        metrics = arena_alloc_array(&a, values.n, sizeof *metrics);
         for (size_t k = 0; k < values.n; k++) {
             struct str key = arena_printf(&a, "__name__=%.*s", STR_ARG(values.v[k]));
             const struct tally *t = map_get(&x->pairs.by_key, key);
@@ -239,9 +221,6 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
         finish_list(counts, names.n, limit, x->arena, &x->out->cardinality, &x->out->cardinality_count);
         finish_list(metrics, metrics_n, limit, x->arena, &x->out->metrics, &x->out->metrics_count);
     }
-    mem_free(lengths);
-    mem_free(counts);
-    mem_free(metrics);
     querier_close(q);
     arena_deinit(&a);
     return ok;
@@ -337,9 +316,7 @@ void tsdb_builder_abandon(struct tsdb_builder *b)
     struct err ignored;
     struct str tmp = buf_view(&b->tmp.text);
     head_deinit(&b->head);
-    if (fs_exists(b->fs, tmp) && !fs_remove_tree(b->fs, tmp, &ignored)) {
-        /* The next opening of the directory removes it. */
-    }
+    (void)!fs_remove_tree(b->fs, tmp, &ignored); /* else the next opening of the directory does */
     path_deinit(&b->dir);
     path_deinit(&b->tmp);
     mem_free(b);
@@ -347,23 +324,19 @@ void tsdb_builder_abandon(struct tsdb_builder *b)
 
 bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_block_info *info, struct err *err)
 {
-    struct block_meta meta = { .ulid = b->ulid, .level = 1 };
+    struct block_meta meta = { 0 };
     bool written = false, ok = true;
     *info = (struct tsdb_block_info){ .ulid = STR_EMPTY };
     if (!head_is_empty(&b->head)) {
-        meta.mint = time_load(&b->head.mint);
-        meta.maxt = time_load(&b->head.maxt) + 1;
-        block_meta_add_source(&meta, &b->ulid);
+        meta = block_meta_first(b->ulid, time_load(&b->head.mint), time_load(&b->head.maxt) + 1);
         ok = head_write_block(&b->head, buf_view(&b->dir.text), meta.mint, meta.maxt, &meta, &written, err);
     }
     if (ok && written) {
-        struct path path = { 0 };
-        struct block *block = block_open(b->fs, path_set(&path, "%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);
+        struct block *block = block_open(b->fs, PATH("%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);
         ok = block != NULL;
         if (ok)
             *info = info_of(block, a);
         block_release(block);
-        path_deinit(&path);
     }
     block_meta_deinit(&meta);
     tsdb_builder_abandon(b);

@@ -8,37 +8,28 @@
 
 #define RETENTION_SHARE 4 /* the log counts for retention by size: it is not to push out the blocks */
 
-struct str unsent_path(struct path *p, const struct tsdb *db, const char *folder, uint32_t segment)
-{
-    return path_set(p, "%.*s/%s/%08u", STR_ARG(tsdb_dir(db)), folder, segment);
-}
-
 uint64_t unsent_bytes(struct tsdb *db, struct tail_place from)
 {
     const struct tail_place end = tsdb_tail_end(db);
-    struct path p = { 0 };
     uint64_t bytes = end.offset;
     for (uint32_t segment = from.segment; segment < end.segment; segment++) {
         struct fs_stat st;
         struct err ignored = { 0 };
-        bytes += db->fs->stat(db->fs, unsent_path(&p, db, NAME_WAL, segment), &st, &ignored) ? st.size_bytes : db->head.wal.segment_bytes;
+        bytes += db->fs->stat(db->fs, UNSENT_PATH(db, NAME_WAL, segment), &st, &ignored) ? st.size_bytes : db->head.wal.segment_bytes;
     }
-    path_deinit(&p);
     return bytes > from.offset ? bytes - from.offset : 0;
 }
 
 bool log_start_find(struct tsdb *db, struct log_start *out, struct err *err)
 {
     struct wal_segments s = { 0 };
-    struct path p = { 0 };
-    struct str dir = path_set(&p, "%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)));
+    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)));
     *out = (struct log_start){ 0 };
     bool ok = wal_segments_there(db->fs, dir, &s, err) && checkpoint_last(db->fs, dir, &out->has_checkpoint, &out->checkpoint, err);
     out->segment = s.n ? s.v[0] : tsdb_tail_end(db).segment;
     if (out->has_checkpoint && out->checkpoint >= out->segment)
         out->segment = out->checkpoint + 1;
     wal_segments_deinit(&s);
-    path_deinit(&p);
     return ok;
 }
 
@@ -151,27 +142,24 @@ static void note_batch(struct survey *s, const struct tail_batch *b)
 static void set_aside(struct survey *s)
 {
     struct tsdb *db = s->db;
-    struct path from = { 0 }, to = { 0 };
+    const struct str from = UNSENT_PATH(db, NAME_WAL, s->segment);
     struct buf bytes = { 0 };
     struct err err = { 0 };
     const bool emptied = s->cut->renews && s->segment == s->cut->upto && s->outline.n == 0;
-    if (!fs_exists(db->fs, unsent_path(&from, db, NAME_WAL, s->segment)) || emptied) { /* an empty outline says that nothing was lost */
+    if (!fs_exists(db->fs, from) || emptied) { /* an empty outline says that nothing was lost */
         s->outline.n = 0;
-        path_deinit(&from);
         return;
     }
     outline_encode(&s->outline, &bytes);
-    bool ok = fs_mkdir_all(db->fs, path_set(&to, "%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &err) &&
-              fs_replace_file(db->fs, unsent_path(&to, db, NAME_OUTLINES, s->segment), buf_view(&bytes), &err);
+    bool ok = fs_mkdir_all(db->fs, PATH("%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &err) &&
+              fs_replace_file(db->fs, UNSENT_PATH(db, NAME_OUTLINES, s->segment), buf_view(&bytes), &err);
     if (ok && (s->cut->renews || has_tail_in(db, s->segment)))
-        ok = fs_mkdir_all(db->fs, path_set(&to, "%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), &err) &&
-             db->fs->link(db->fs, buf_view(&from.text), unsent_path(&to, db, NAME_KEPT_SEGMENTS, s->segment), &err);
+        ok = fs_mkdir_all(db->fs, PATH("%.*s/" NAME_KEPT_SEGMENTS, STR_ARG(tsdb_dir(db))), &err) &&
+             db->fs->link(db->fs, from, UNSENT_PATH(db, NAME_KEPT_SEGMENTS, s->segment), &err);
     if (!ok)
         log_error("What remote write has not sent of a segment cannot be noted", LOG_INT("segment", s->segment), LOG_ERR(&err));
     s->outline.n = 0;
     buf_deinit(&bytes);
-    path_deinit(&from);
-    path_deinit(&to);
 }
 
 /* The segment that is being written was just begun: its series are the head's. */
@@ -209,10 +197,7 @@ static uint64_t log_bound(const struct tsdb *db)
 /* U5. What cannot be surveyed does not stop it. */
 static bool before_renewal(struct tsdb *db, struct log_cut *cut, struct tail_place from, struct err *err)
 {
-    struct path p = { 0 };
-    bool waits = db->o.log_only && from.segment < cut->upto && fs_exists(db->fs, unsent_path(&p, db, NAME_WAL, (uint32_t)cut->upto));
-    path_deinit(&p);
-    if (waits)
+    if (db->o.log_only && from.segment < cut->upto && fs_exists(db->fs, UNSENT_PATH(db, NAME_WAL, cut->upto)))
         return err_set(err, ERR_UNAVAILABLE, "not before remote write has sent the segments that are older");
     if (!survey(db, cut, from, err))
         log_error("What remote write has not sent cannot be noted", LOG_ERR(err));
@@ -265,23 +250,21 @@ static bool is_past_retention(struct tsdb *db, struct str outline)
 void unsent_sweep(struct tsdb *db)
 {
     struct wal_segments s = { 0 };
-    struct path p = { 0 };
     struct err err = { 0 };
     struct tail_place need;
     struct log_start start = { 0 };
     if (!oldest_need(db, &need))
         return;
-    bool ok = wal_segments_there(db->fs, path_set(&p, "%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &s, &err) &&
+    bool ok = wal_segments_there(db->fs, PATH("%.*s/" NAME_OUTLINES, STR_ARG(tsdb_dir(db))), &s, &err) &&
               (s.n == 0 || log_start_find(db, &start, &err));
     for (size_t i = 0; ok && i < s.n; i++) {
-        if (s.v[i] >= need.segment && s.v[i] < start.segment && !is_past_retention(db, unsent_path(&p, db, NAME_OUTLINES, s.v[i])))
+        if (s.v[i] >= need.segment && s.v[i] < start.segment && !is_past_retention(db, UNSENT_PATH(db, NAME_OUTLINES, s.v[i])))
             continue;
-        struct str kept = unsent_path(&p, db, NAME_KEPT_SEGMENTS, s.v[i]);
+        struct str kept = UNSENT_PATH(db, NAME_KEPT_SEGMENTS, s.v[i]);
         ok = (!fs_exists(db->fs, kept) || db->fs->remove(db->fs, kept, &err)) &&
-             db->fs->remove(db->fs, unsent_path(&p, db, NAME_OUTLINES, s.v[i]), &err);
+             db->fs->remove(db->fs, UNSENT_PATH(db, NAME_OUTLINES, s.v[i]), &err);
     }
     if (!ok)
         log_warn("Removing what was kept for remote write failed", LOG_ERR(&err));
     wal_segments_deinit(&s);
-    path_deinit(&p);
 }

@@ -207,11 +207,6 @@ static void reserve_labels(struct index_series *s, size_t n)
     }
 }
 
-static void reserve_chunks(struct index_series *s, size_t n)
-{
-    MEM_RESERVE(s->chunks, s->chunks_capacity, n);
-}
-
 static void take_chunks(struct cursor *c, struct index_series *s)
 {
     uint64_t n = take_uvarint(c);
@@ -219,7 +214,7 @@ static void take_chunks(struct cursor *c, struct index_series *s)
         cursor_fail(c);
         return;
     }
-    reserve_chunks(s, (size_t)n + 1);
+    MEM_RESERVE(s->chunks, s->chunks_capacity, (size_t)n + 1);
     int64_t last_maxt = 0;
     uint64_t last_ref = 0;
     for (uint64_t i = 0; i < n && !c->bad; i++) {
@@ -380,36 +375,23 @@ static const struct index_reader *reader_of(struct postings_source *s)
     return container_of(s, struct index_reader, source);
 }
 
-struct find_value {
-    struct str value;
-    uint64_t list_at;
-};
-
-static bool find_visit(void *arg, struct str value, uint64_t list_at)
-{
-    struct find_value *f = arg;
-    if (str_eq(value, f->value))
-        f->list_at = list_at;
-    return f->list_at == 0 && str_cmp(value, f->value) < 0;
-}
-
 static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name, struct str value,
                                      struct err *err)
 {
     const struct index_reader *r = reader_of(s);
     const struct index_name *n = find_name(r, name);
     struct table_entry e;
-    struct find_value f = { .value = value };
     if (!n)
         return postings_empty(a);
     struct cursor c = from_sample(r, n, value);
-    while (take_entry(r, &c, &e) && find_visit(&f, e.value, e.list_at))
-        ;
+    int order = -1;
+    while (order < 0 && take_entry(r, &c, &e))
+        order = str_cmp(e.value, value);
     if (c.bad) {
         damaged(err, "postings table ends inside an entry");
         return NULL;
     }
-    return f.list_at ? list_of(r, a, f.list_at, err) : postings_empty(a);
+    return order == 0 && e.list_at ? list_of(r, a, e.list_at, err) : postings_empty(a);
 }
 
 static struct postings *source_all(struct postings_source *s, struct arena *a, struct err *err)

@@ -410,6 +410,5 @@ struct head_series *replay_series_of(struct replay *r, uint64_t ref); /* NULL: u
 void head_snapshots_remove(struct head *h);
 
 /* ---- deletion ---- */
-MUST_CHECK bool head_delete(struct head *h, const struct matchers *ms, int64_t mint, int64_t maxt, struct err *err);
 
 #endif

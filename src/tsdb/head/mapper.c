@@ -28,10 +28,7 @@
 #define READ_BYTES        1024
 #define SKIP              256 /* chunks between tries while stalled */
 
-static struct str file_path(struct path *p, const struct mapper *m, uint32_t number)
-{
-    return path_set(p, "%.*s/%06u", STR_ARG(buf_view(&m->dir.text)), number);
-}
+#define FILE_PATH(m, number) PATH("%s/%06u", (m)->dir.text.p, number)
 
 static void file_free(struct mapper *m, struct mapper_file *f)
 {
@@ -42,10 +39,15 @@ static void file_free(struct mapper *m, struct mapper_file *f)
     mem_free(f);
 }
 
-static void files_push(struct mapper *m, struct mapper_file *f)
+/* An empty one, behind the others. */
+static struct mapper_file *add_file(struct mapper *m, uint32_t number)
 {
+    struct mapper_file *f = MEM_NEW(struct mapper_file);
+    f->number = number;
+    f->size = HEAD_HEADER_BYTES;
     m->files = mem_realloc_array(m->files, m->files_count + 1, sizeof(struct mapper_file *));
     m->files[m->files_count++] = f;
+    return f;
 }
 
 static bool map_file(struct mapper *m, struct mapper_file *f, struct err *err)
@@ -70,33 +72,28 @@ static bool is_unbegun(struct str name)
 static bool list_files(struct mapper *m, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     uint32_t number;
     bool ok = m->fs->list(m->fs, buf_view(&m->dir.text), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
-        struct str p = path_set(&path, "%.*s/%.*s", STR_ARG(buf_view(&m->dir.text)), STR_ARG(name));
+        struct str p = PATH("%.*s/%.*s", STR_ARG(buf_view(&m->dir.text)), STR_ARG(name));
         if (!m->read_only && is_unbegun(name))
             ok = m->fs->remove(m->fs, p, err);
         if (!name_number(name, &number))
             continue;
-        struct mapper_file *f = MEM_NEW(struct mapper_file);
-        f->number = number;
+        struct mapper_file *f = add_file(m, number);
         f->finished = f->synced = true;
-        files_push(m, f);
         ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) && m->fs->size(m->fs, f->file, &f->size, err);
     }
     if (m->files_count)
         qsort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
     buf_deinit(&names);
-    path_deinit(&path);
     return ok;
 }
 
 /* A last file that was begun and not filled is removed. */
 static bool drop_unbegun(struct mapper *m, struct err *err)
 {
-    struct path path = { 0 };
     uint8_t magic[4] = { 0 };
     size_t got = 0;
     if (m->files_count == 0)
@@ -106,10 +103,9 @@ static bool drop_unbegun(struct mapper *m, struct err *err)
     bool ok = m->fs->read(m->fs, last->file, 0, magic, sizeof magic, &got, err);
     if (ok && (got < sizeof magic || get_be32(magic) == 0)) {
         m->files_count--;
-        ok = m->fs->remove(m->fs, file_path(&path, m, last->number), err);
+        ok = m->fs->remove(m->fs, FILE_PATH(m, last->number), err);
         file_free(m, last);
     }
-    path_deinit(&path);
     return ok;
 }
 
@@ -126,39 +122,29 @@ static bool check_order(const struct mapper *m, struct err *err)
     return true;
 }
 
-/* One without room for its header ends the opening, as upstream; other damage costs the chunks from there on. */
-static bool check_sizes(const struct mapper *m, struct err *err)
+static bool check_size(const struct mapper *m, const struct mapper_file *f, struct err *err)
 {
-    for (size_t i = 0; i < m->files_count; i++)
-        if (m->files[i]->size < HEAD_HEADER_BYTES)
-            return err_set(err, ERR_CORRUPT, "%.*s/%06u: invalid head chunk file header: invalid size",
-                           STR_ARG(buf_view(&m->dir.text)), m->files[i]->number);
-    return true;
+    return f->size >= HEAD_HEADER_BYTES ||
+           err_set(err, ERR_CORRUPT, "%s: invalid head chunk file header: invalid size", FILE_PATH(m, f->number).p);
 }
 
 static bool check_header(struct mapper *m, const struct mapper_file *f, struct err *err)
 {
-    struct path path = { 0 };
-    struct str p = file_path(&path, m, f->number);
+    struct str p = FILE_PATH(m, f->number);
     uint8_t head[HEAD_HEADER_BYTES] = { 0 };
     size_t got = 0;
-    bool ok = true;
-    if (f->size < HEAD_HEADER_BYTES)
-        ok = err_set(err, ERR_CORRUPT, "%.*s: invalid head chunk file header: invalid size", STR_ARG(p));
-    else if (!m->fs->read(m->fs, f->file, 0, head, sizeof head, &got, err))
-        ok = false;
-    else if (get_be32(head) != HEAD_MAGIC)
-        ok = err_set(err, ERR_CORRUPT, "%.*s: invalid magic number %x", STR_ARG(p), get_be32(head));
-    else if (head[4] != HEAD_VERSION)
-        ok = err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(p), head[4]);
-    path_deinit(&path);
-    return ok;
+    if (!check_size(m, f, err) || !m->fs->read(m->fs, f->file, 0, head, sizeof head, &got, err))
+        return false;
+    if (get_be32(head) != HEAD_MAGIC)
+        return err_set(err, ERR_CORRUPT, "%.*s: invalid magic number %x", STR_ARG(p), get_be32(head));
+    return head[4] == HEAD_VERSION || err_set(err, ERR_CORRUPT, "%.*s: invalid chunk format version %d", STR_ARG(p), head[4]);
 }
 
-static bool check_headers(struct mapper *m, struct err *err)
+/* One without room for its header ends the opening, as upstream; other damage costs a writer the chunks from there on. */
+static bool check_files(struct mapper *m, struct err *err)
 {
     for (size_t i = 0; i < m->files_count; i++)
-        if (!check_header(m, m->files[i], err))
+        if (!(m->read_only ? check_header(m, m->files[i], err) : check_size(m, m->files[i], err)))
             return false;
     return true;
 }
@@ -168,10 +154,10 @@ bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only
     *m = (struct mapper){ .fs = fs, .cut_next = true, .file_bytes = MAPPER_FILE_BYTES_MAX, .read_only = read_only };
     lock_init(&m->lock);
     path_set(&m->dir, "%.*s", STR_ARG(dir));
-    if (read_only) {
-        if (!fs_exists(fs, dir) || (list_files(m, err) && check_order(m, err) && check_headers(m, err)))
-            return true;
-    } else if (fs->mkdir(fs, dir, err) && list_files(m, err) && drop_unbegun(m, err) && check_order(m, err) && check_sizes(m, err))
+    if (read_only && !fs_exists(fs, dir))
+        return true;
+    if ((read_only || fs->mkdir(fs, dir, err)) && list_files(m, err) && (read_only || drop_unbegun(m, err)) && check_order(m, err) &&
+        check_files(m, err))
         return true;
     mapper_close(m);
     return false;
@@ -224,7 +210,6 @@ static bool walk_file(const struct mapper_file *f, mapped_visit *visit, void *ar
 
 bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad, struct err *err)
 {
-    struct path path = { 0 };
     bool ok = true;
     for (size_t i = 0; ok && i < m->files_count; i++) {
         struct mapper_file *f = m->files[i];
@@ -232,23 +217,20 @@ bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad
         if (!ok) {
             *bad = f->number;
             err_wrap(err, "iterate on on-disk chunks: corruption in head chunk file %.*s",
-                     STR_ARG(file_path(&path, m, f->number)));
+                     STR_ARG(FILE_PATH(m, f->number)));
         }
     }
-    path_deinit(&path);
     return ok;
 }
 
 bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err)
 {
-    struct path path = { 0 };
     bool ok = true;
     while (ok && m->files_count && m->files[m->files_count - 1]->number >= number) {
         struct mapper_file *f = m->files[--m->files_count];
-        ok = m->read_only || m->fs->remove(m->fs, file_path(&path, m, f->number), err);
+        ok = m->read_only || m->fs->remove(m->fs, FILE_PATH(m, f->number), err);
         file_free(m, f);
     }
-    path_deinit(&path);
     return ok;
 }
 
@@ -290,12 +272,11 @@ static uint32_t next_number(const struct mapper *m)
 /* The file with its header, by its name on disk; all of that or nothing. */
 static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file, struct err *err)
 {
-    struct path path = { 0 }, tmp = { 0 };
     uint8_t head[HEAD_HEADER_BYTES] = { 0 };
     struct err ignored;
     struct fs *fs = m->fs;
-    struct str final = file_path(&path, m, number);
-    struct str unbegun = path_set(&tmp, "%.*s" SUFFIX_TMP, STR_ARG(final));
+    struct str final = FILE_PATH(m, number);
+    struct str unbegun = PATH("%.*s" SUFFIX_TMP, STR_ARG(final));
     put_be32(head, HEAD_MAGIC);
     head[4] = HEAD_VERSION;
     *file = NULL;
@@ -309,15 +290,13 @@ static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file,
             /* By its first name it is removed at the next opening; by its last it is whole. */
         }
     }
-    path_deinit(&path);
-    path_deinit(&tmp);
     return ok;
 }
 
 /* Finishes the open file and begins the next; false: the disk does not take it, the open file goes on. */
 static bool cut(struct mapper *m, struct err *err)
 {
-    struct mapper_file *old = open_file(m), *f;
+    struct mapper_file *old = open_file(m);
     uint32_t number = next_number(m);
     struct fs_file *file;
     if (m->read_only || !flush(m, err) || (old && !old->synced && !m->fs->sync(m->fs, old->file, err)))
@@ -326,11 +305,7 @@ static bool cut(struct mapper *m, struct err *err)
         return false;
     if (old)
         old->finished = old->synced = true;
-    f = MEM_NEW(struct mapper_file);
-    f->number = number;
-    f->file = file;
-    f->size = HEAD_HEADER_BYTES;
-    files_push(m, f);
+    add_file(m, number)->file = file;
     m->cut_next = false;
     return true;
 }
@@ -344,10 +319,7 @@ uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str
     if (!f || ((m->cut_next || over) && !m->stalled)) {
         if (!cut(m, &ignored) && !f) {
             /* Not even a file can be made: the chunk waits in the buffer of one that is made when there is room. */
-            f = MEM_NEW(struct mapper_file);
-            f->number = next_number(m);
-            f->size = HEAD_HEADER_BYTES;
-            files_push(m, f);
+            add_file(m, next_number(m));
             m->stalled = true;
         }
         f = open_file(m);
@@ -388,7 +360,6 @@ bool mapper_flush(struct mapper *m, struct err *err)
 bool mapper_watch(struct mapper *m)
 {
     uint8_t mark[HEAD_HEADER_BYTES + 1] = { [4] = HEAD_VERSION, [HEAD_HEADER_BYTES] = 0xff };
-    struct path path = { 0 };
     bool removed = false, cut_short = false;
     put_be32(mark, HEAD_MAGIC);
     for (size_t i = 0;; i++) {
@@ -399,7 +370,7 @@ bool mapper_watch(struct mapper *m)
         lock_give(&m->lock);
         if (!f.file)
             break;
-        struct str p = file_path(&path, m, f.number);
+        struct str p = FILE_PATH(m, f.number);
         if (m->fs->stat(m->fs, p, &st, &err) ? st.size_bytes >= f.size || st.size_bytes == sizeof mark : err.code != ERR_NOT_FOUND)
             continue;
         *(err.code == ERR_NOT_FOUND ? &removed : &cut_short) = true;
@@ -407,16 +378,13 @@ bool mapper_watch(struct mapper *m)
         if (!fs_mkdir_all(m->fs, buf_view(&m->dir.text), &err) || !fs_replace_file(m->fs, p, str_of((const char *)mark, sizeof mark), &err))
             log_error("Marking the file failed", LOG_ERR(&err));
     }
-    path_deinit(&path);
     return removed && !cut_short;
 }
 
 void mapper_close(struct mapper *m)
 {
     struct err ignored = { 0 };
-    if (!mapper_flush(m, &ignored)) {
-        /* What is lost here is in the log. */
-    }
+    (void)!mapper_flush(m, &ignored); /* what is lost here is in the log */
     mapper_free_dropped(m);
     for (size_t i = 0; i < m->files_count; i++)
         file_free(m, m->files[i]);
@@ -434,9 +402,7 @@ void mapper_close(struct mapper *m)
 static bool parse(const uint8_t *p, size_t n, uint8_t *encoding, struct str *bytes, size_t *need, struct err *err)
 {
     struct cursor c = cursor_of(p, n);
-    take_be64(&c);
-    take_be64(&c);
-    take_be64(&c);
+    take_bytes(&c, CHUNK_PLACE_BYTES);
     *encoding = get_u8(&c) & (uint8_t)~OUT_OF_ORDER_BIT;
     uint64_t size = take_uvarint(&c);
     if (c.bad || size > MAPPER_FILE_BYTES_MAX)
@@ -523,7 +489,6 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
 
 void mapper_truncate(struct mapper *m, uint32_t lowest)
 {
-    struct path path = { 0 };
     struct err ignored;
     if (m->read_only)
         return;
@@ -534,9 +499,8 @@ void mapper_truncate(struct mapper *m, uint32_t lowest)
     if (n) {
         m->dropped = mem_realloc_array(m->dropped, m->dropped_count + n, sizeof(struct mapper_file *));
         for (size_t i = 0; i < n; i++) {
-            if (!m->fs->remove(m->fs, file_path(&path, m, m->files[i]->number), &ignored)) {
-                /* It is found and removed again at the next opening, when nothing refers to it. */
-            }
+            /* If it stays, it is found and removed again at the next opening, when nothing refers to it. */
+            (void)!m->fs->remove(m->fs, FILE_PATH(m, m->files[i]->number), &ignored);
             m->dropped[m->dropped_count++] = m->files[i];
         }
         memmove(m->files, m->files + n, (m->files_count - n) * sizeof(struct mapper_file *));
@@ -545,7 +509,6 @@ void mapper_truncate(struct mapper *m, uint32_t lowest)
     struct mapper_file *f = open_file(m);
     m->cut_next = f && f->size + m->pending.n > HEAD_HEADER_BYTES;
     lock_give(&m->lock);
-    path_deinit(&path);
 }
 
 void mapper_free_dropped(struct mapper *m)

@@ -175,7 +175,8 @@ static void seen_ooo(struct replay *r, int64_t mint, int64_t maxt)
     r->ooo_maxt = maxt > r->ooo_maxt ? maxt : r->ooo_maxt;
 }
 
-static void attach(struct replay *r, struct head_series *s, const struct found_chunks *f)
+/* The chunks that were found under `ref` are the series' from now on. */
+static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct found_chunks *f)
 {
     struct head *h = r->h;
     for (size_t i = 0; i < f->n; i++) {
@@ -191,6 +192,9 @@ static void attach(struct replay *r, struct head_series *s, const struct found_c
             seen(r, c->mint, c->maxt);
         }
     }
+    map64_remove(&r->found, ref);
+    mem_free(f->v);
+    mem_free(f);
 }
 
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot)
@@ -211,10 +215,7 @@ void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32
     }
     if (s->open != OPEN_NONE && reach >= mint)
         series_drop_chunks(r->h, s);
-    attach(r, s, f);
-    map64_remove(&r->found, ref);
-    mem_free(f->v);
-    mem_free(f);
+    attach(r, s, ref, f);
 }
 
 /* The series was dropped and made again under a later reference, which it goes by from now on: chunks and records that
@@ -256,12 +257,8 @@ static void replay_series(struct replay *r)
             stage_settle(r->stage, slot);
         if (!created && !again)
             renew(r, s, rec->ref, f);
-        if (f) {
-            attach(r, s, f);
-            map64_remove(&r->found, rec->ref);
-            mem_free(f->v);
-            mem_free(f);
-        }
+        if (f)
+            attach(r, s, rec->ref, f);
     }
 }
 
@@ -514,10 +511,9 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
 
 static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t number, struct err *err)
 {
-    struct path path = { 0 };
     struct wal_segments s = { 0 };
     struct damage damage = { 0 };
-    struct str dir = checkpoint_path(&path, wal_dir, number);
+    struct str dir = CHECKPOINT_PATH(wal_dir, number);
     bool ok = wal_segments_list(r->h->fs, dir, &s, err);
     if (ok && s.n)
         ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &damage, err);
@@ -526,7 +522,6 @@ static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t num
         ok = err_wrap(err, "backfill checkpoint");
     }
     wal_segments_deinit(&s);
-    path_deinit(&path);
     return ok;
 }
 
@@ -544,10 +539,9 @@ static bool repair(struct replay *r, struct str dir, const struct damage *d, str
 static bool replay_wal(struct replay *r, const struct snapshot_place *from, struct err *err)
 {
     struct head *h = r->h;
-    struct path path = { 0 };
     struct wal_segments s = { 0 };
     struct damage damage = { 0 };
-    struct str dir = path_set(&path, "%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
+    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     bool found;
     uint32_t number = 0, first = 0;
     int64_t mint, maxt;
@@ -576,17 +570,15 @@ static bool replay_wal(struct replay *r, const struct snapshot_place *from, stru
         ok = repair(r, dir, &damage, &h->stats.wal_corruptions, err);
     show_end(r);
     wal_segments_deinit(&s);
-    path_deinit(&path);
     return ok;
 }
 
 static bool replay_wbl(struct replay *r, struct err *err)
 {
     struct head *h = r->h;
-    struct path path = { 0 };
     struct wal_segments s = { 0 };
     struct damage damage = { 0 };
-    struct str dir = path_set(&path, "%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
+    struct str dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
     r->wbl = true;
     struct wal_times unused = { 0 };
     bool ok = wal_segments_list(h->fs, dir, &s, err);
@@ -596,16 +588,14 @@ static bool replay_wbl(struct replay *r, struct err *err)
     if (ok && damage.found)
         ok = repair(r, dir, &damage, &h->stats.wbl_corruptions, err);
     wal_segments_deinit(&s);
-    path_deinit(&path);
     return ok;
 }
 
 static bool open_logs(struct replay *r, struct err *err)
 {
     struct head *h = r->h;
-    struct path path = { 0 };
     struct wal_options o = { .segment_bytes = h->o.wal_segment_bytes, .pending_max_bytes = h->o.stalled_max_bytes };
-    struct str dir = path_set(&path, "%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
+    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     o.times = &r->times;
     bool ok = h->o.read_only || wal_open(&h->wal, h->fs, dir, &o, err);
     h->has_wal = ok && !h->o.read_only;
@@ -613,10 +603,9 @@ static bool open_logs(struct replay *r, struct err *err)
     if (h->wal.left_first > h->checkpoint.next_segment) /* only a snapshot stood for those between: as if their checkpoint were gone */
         h->checkpoint = (struct checkpoint_files){ h->wal.left_first, ~h->checkpoint.hash };
     o.times = NULL;
-    dir = path_set(&path, "%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
+    dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
     if (ok && !h->o.read_only && (h->o.out_of_order_ms > 0 || fs_exists(h->fs, dir)))
         ok = h->has_wbl = wal_open(&h->wbl, h->fs, dir, &o, err);
-    path_deinit(&path);
     return ok;
 }
 
@@ -659,10 +648,9 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     struct replay r = { .h = h, .min_valid = min_valid, .mint = INT64_MAX, .maxt = INT64_MIN, .ooo_mint = INT64_MAX,
                         .ooo_maxt = INT64_MIN };
     struct stopwatch w = stopwatch_start();
-    struct path path = { 0 };
     struct snapshot_place from = { 0 };
     bool loaded = false;
-    struct str dir = path_set(&path, "%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&h->dir.text)));
+    struct str dir = PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&h->dir.text)));
     bool ok = mapper_open(&h->mapper, h->fs, dir, h->o.read_only, err);
     if (!ok)
         h->mapper.fs = NULL;
@@ -688,7 +676,6 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     map64_deinit(&r.sparse);
     wal_times_deinit(&r.times);
     record_deinit(&r.record);
-    path_deinit(&path);
     gauge_set(&h->stats.replay_seconds, stopwatch_seconds(w));
     return ok;
 }

@@ -36,11 +36,8 @@ static bool find_last(struct head *h, struct snapshot_place *place, struct path 
     struct str rest, name;
     struct err ignored;
     bool found = false;
-    if (!h->fs->list(h->fs, buf_view(&h->dir.text), &names, &ignored)) {
-        buf_deinit(&names);
-        return false;
-    }
-    for (rest = buf_view(&names); names_next(&rest, &name);) {
+    bool listed = h->fs->list(h->fs, buf_view(&h->dir.text), &names, &ignored);
+    for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
         struct snapshot_place p;
         if (!parse_name(name, &p))
             continue;
@@ -79,13 +76,7 @@ struct writer {
 static bool put(struct writer *w, struct err *err)
 {
     buf_reset(&w->packed);
-    struct wal_item item = wal_pack(buf_view(&w->bytes), WAL_SNAPPY, &w->packed);
-    if (!wal_log(&w->out, &item, 1, err))
-        return false;
-    if (!atomic_load(&w->out.is_stalled))
-        return true;
-    *err = w->out.last_error;
-    return false;
+    return checkpoint_put(&w->out, wal_pack(buf_view(&w->bytes), WAL_SNAPPY, &w->packed), err);
 }
 
 static void put_open_chunk(struct buf *b, const struct head_series *s, struct arena *a)
@@ -156,7 +147,7 @@ static bool put_tombstones(struct writer *w, struct err *err)
 
 struct exemplar_out {
     struct writer *w;
-    struct err err;
+    struct err *err;
     bool ok;
 };
 
@@ -173,7 +164,7 @@ static void put_exemplar(void *arg, struct labels series, const struct exemplar 
     record_samples_begin(&w->bytes, RECORD_EXEMPLARS, s->ref, e->t);
     w->bytes.p[0] = SNAPSHOT_EXEMPLARS;
     record_exemplar_item(&w->bytes, s->ref, e->t, s->ref, e);
-    o->ok = put(w, &o->err);
+    o->ok = put(w, o->err);
 }
 
 static bool put_all(struct writer *w, struct err *err)
@@ -186,45 +177,33 @@ static bool put_all(struct writer *w, struct err *err)
         if (s->ref && atomic_load_explicit(&s->state, memory_order_relaxed) != SERIES_DEAD)
             ok = put_series(w, s, &a, err);
     }
-    ok = ok && put_tombstones(w, err);
-    struct exemplar_out o = { .w = w, .ok = ok };
-    if (ok)
-        exemplar_ring_walk(w->h->exemplars, put_exemplar, &o);
-    if (ok && !o.ok) {
-        *err = o.err;
-        ok = false;
-    }
     arena_deinit(&a);
-    return ok;
+    struct exemplar_out o = { .w = w, .err = err, .ok = ok && put_tombstones(w, err) };
+    if (o.ok)
+        exemplar_ring_walk(w->h->exemplars, put_exemplar, &o);
+    return o.ok;
 }
 
 bool head_snapshot_write(struct head *h, const struct snapshot_place *place, struct err *err)
 {
     struct writer w = { .h = h };
-    struct path final = { 0 }, tmp = { 0 };
     struct err ignored;
     struct str dir = buf_view(&h->dir.text);
-    path_set(&final, "%.*s/" NAME_CHUNK_SNAPSHOT "%06u.%010llu", STR_ARG(dir), place->segment,
-             (unsigned long long)place->offset);
-    struct str tmp_path = path_set(&tmp, "%.*s" SUFFIX_TMP, STR_ARG(buf_view(&final.text)));
-    bool ok = !fs_exists(h->fs, tmp_path) || fs_remove_tree(h->fs, tmp_path, err);
-    if (ok && wal_open(&w.out, h->fs, tmp_path, NULL, err)) {
+    struct str final = PATH("%.*s/" NAME_CHUNK_SNAPSHOT "%06u.%010llu", STR_ARG(dir), place->segment, (unsigned long long)place->offset);
+    struct str tmp_path = PATH("%s" SUFFIX_TMP, final.p);
+    bool ok = fs_remove_tree(h->fs, tmp_path, err) && wal_open(&w.out, h->fs, tmp_path, NULL, err);
+    if (ok) {
         ok = put_all(&w, err);
         wal_close(&w.out);
-    } else {
-        ok = false;
     }
     if (ok)
         head_snapshots_remove(h);
-    ok = ok && h->fs->sync_dir(h->fs, tmp_path, err) && h->fs->rename(h->fs, tmp_path, buf_view(&final.text), err) &&
+    ok = ok && h->fs->sync_dir(h->fs, tmp_path, err) && h->fs->rename(h->fs, tmp_path, final, err) &&
          h->fs->sync_dir(h->fs, dir, err);
-    if (!ok && fs_exists(h->fs, tmp_path) && !fs_remove_tree(h->fs, tmp_path, &ignored)) {
-        /* It has the suffix of unfinished ones and goes at the next opening. */
-    }
+    if (!ok) /* if it stays, it has the suffix of unfinished ones and goes at the next opening */
+        (void)!fs_remove_tree(h->fs, tmp_path, &ignored);
     buf_deinit(&w.bytes);
     buf_deinit(&w.packed);
-    path_deinit(&final);
-    path_deinit(&tmp);
     return ok;
 }
 
@@ -401,17 +380,11 @@ static bool load_all(struct loader *l, struct str dir, struct err *err)
     struct wal_segments s = { 0 };
     struct wal_reader r;
     struct str bytes;
-    bool got = true, ok = wal_segments_list(l->h->fs, dir, &s, err);
-    if (ok && s.n == 0)
-        ok = err_set(err, ERR_CORRUPT, "no segments");
-    if (ok && !wal_reader_open(&r, l->h->fs, dir, s.v[0], s.v[s.n - 1], 0, err))
-        ok = false;
-    else if (ok) {
-        while (ok && got) {
-            ok = wal_reader_next(&r, &bytes, &got, err);
-            if (ok && got && !load_record(l, bytes))
-                ok = err_set(err, ERR_CORRUPT, "a record does not decode");
-        }
+    bool got, ok = wal_segments_list(l->h->fs, dir, &s, err) && (s.n > 0 || err_set(err, ERR_CORRUPT, "no segments")) &&
+                   wal_reader_open(&r, l->h->fs, dir, s.v[0], s.v[s.n - 1], 0, err);
+    if (ok) {
+        while (ok && (ok = wal_reader_next(&r, &bytes, &got, err)) && got)
+            ok = load_record(l, bytes) || err_set(err, ERR_CORRUPT, "a record does not decode");
         wal_reader_close(&r);
     }
     wal_segments_deinit(&s);
@@ -420,13 +393,11 @@ static bool load_all(struct loader *l, struct str dir, struct err *err)
 
 static bool log_reaches(struct head *h, const struct snapshot_place *p)
 {
-    struct path path = { 0 };
     struct wal_segments s = { 0 };
     struct err ignored;
-    struct str dir = path_set(&path, "%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
+    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     bool ok = wal_segments_list(h->fs, dir, &s, &ignored) && (s.n > 0 ? s.v[s.n - 1] + 1 : 0) >= p->segment;
     wal_segments_deinit(&s);
-    path_deinit(&path);
     return ok;
 }
 
@@ -436,10 +407,8 @@ void head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct s
     struct err err = { 0 };
     struct loader l = { .h = h };
     *loaded = false;
-    if (!h->o.snapshot_on_shutdown || !find_last(h, from, &path)) {
-        path_deinit(&path);
+    if (!h->o.snapshot_on_shutdown || !find_last(h, from, &path))
         return;
-    }
     arena_init(&l.arena, ARENA_NO_LIMIT);
     struct str dir = buf_view(&path.text);
     if (!log_reaches(h, from)) {

@@ -126,15 +126,12 @@ static bool take_mapped(struct block_out *b, uint64_t ref, int64_t mint, int64_t
 static bool take_open(struct block_out *b, const struct series_view *v, const struct intervals *gone, struct err *err)
 {
     struct encoded_chunk c = { v->open_mint, v->open_maxt, v->open_encoding, v->open };
-    struct str copy = arena_str(&b->arena, v->open);
-    if (!chunk_encoding_is_float(c.encoding) && (uint8_t)copy.p[2] >> 6 != FLAG_GAUGE >> 6) {
+    if (!chunk_encoding_is_float(c.encoding) && (uint8_t)c.bytes.p[2] >> 6 != FLAG_GAUGE >> 6) {
         /* What the flag says about the chunk before is not known of a chunk that is still open. */
-        char *flag = arena_alloc(&b->arena, copy.n);
-        memcpy(flag, copy.p, copy.n);
-        flag[2] = 0;
-        copy.p = flag;
+        char *copy = memcpy(arena_alloc(&b->arena, c.bytes.n), c.bytes.p, c.bytes.n);
+        copy[2] = 0;
+        c.bytes.p = copy;
     }
-    c.bytes = copy;
     return take_chunk(b, &c, gone, err);
 }
 
@@ -171,10 +168,7 @@ static bool write_series(struct block_out *b, uint32_t slot, struct err *err)
         const struct encoded_chunk *c = &b->settled.v[i];
         b->chunks[i] = (struct block_chunk){ c->mint, c->maxt, { c->encoding, c->bytes } };
     }
-    if (s->labels_count > b->pairs_capacity) {
-        b->pairs_capacity = s->labels_count;
-        b->pairs = mem_realloc_array(b->pairs, 2 * b->pairs_capacity, sizeof *b->pairs);
-    }
+    MEM_RESERVE(b->pairs, b->pairs_capacity, 2 * (size_t)s->labels_count);
     for (size_t i = 0; i < s->labels_count; i++) {
         b->pairs[2 * i] = b->numbers[s->labels[i].name];
         b->pairs[2 * i + 1] = b->numbers[s->labels[i].value];
@@ -192,16 +186,11 @@ static bool write_block(struct head *h, bool ooo, struct str parent, int64_t min
     isolation_reader_open(&h->isolation, &user, mint); /* keeps texts and files */
     *written = false;
     gather(&b);
-    bool ok = true, opened = false;
-    if (b.n) {
-        ok = opened = block_writer_open(&b.writer, h->fs, parent, &meta->ulid, b.texts, b.texts_count, err);
-        for (size_t i = 0; ok && i < b.n; i++)
-            ok = write_series(&b, b.slots[i], err);
-    }
-    if (ok && opened)
-        ok = block_writer_finish(&b.writer, meta, written, err);
-    else if (opened)
-        block_writer_abandon(&b.writer);
+    bool ok = b.n == 0 || block_writer_open(&b.writer, h->fs, parent, &meta->ulid, b.texts, b.texts_count, err);
+    for (size_t i = 0; ok && i < b.n; i++)
+        ok = write_series(&b, b.slots[i], err);
+    ok = ok && (b.n == 0 || block_writer_finish(&b.writer, meta, written, err));
+    block_writer_abandon(&b.writer);
     isolation_reader_close(&h->isolation, &user);
     mem_free(b.slots);
     mem_free(b.texts);

@@ -13,14 +13,8 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "tsdb/wal/record_int.h"
-#include "wire/snappy.h"
 
 #define WRITE_BYTES (1u << 20)
-
-struct str checkpoint_path(struct path *p, struct str dir, uint32_t number)
-{
-    return path_set(p, "%.*s/" NAME_CHECKPOINT "%08u", STR_ARG(dir), number);
-}
 
 static bool checkpoint_number(struct str name, uint32_t *number)
 {
@@ -30,21 +24,18 @@ static bool checkpoint_number(struct str name, uint32_t *number)
 bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *number, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     struct err own = { 0 };
     uint32_t n;
-    bool ok = fs->list(fs, dir, &names, &own);
+    bool ok = fs->list(fs, dir, &names, &own) || own.code == ERR_NOT_FOUND;
     *found = false;
-    if (!ok && own.code != ERR_NOT_FOUND)
+    if (!ok)
         *err = own;
-    else
-        ok = true;
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         struct fs_stat st;
         if (!checkpoint_number(name, &n))
             continue;
-        ok = fs->stat(fs, path_set(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), &st, err);
+        ok = fs->stat(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), &st, err);
         if (ok && !st.is_dir)
             ok = err_set(err, ERR_CORRUPT, "checkpoint %.*s is not a directory", STR_ARG(name));
         if (ok && (!*found || n > *number)) {
@@ -53,45 +44,39 @@ bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *numbe
         }
     }
     buf_deinit(&names);
-    path_deinit(&path);
     return ok;
 }
 
 bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files *out)
 {
-    struct path folder = { 0 }, file = { 0 };
     struct wal_segments s = { 0 };
     struct err err = { 0 };
     uint32_t number = 0;
     bool found, ok = checkpoint_last(fs, dir, &found, &number, &err);
-    struct str last = checkpoint_path(&folder, dir, number);
+    struct str last = CHECKPOINT_PATH(dir, number);
     *out = (struct checkpoint_files){ .next_segment = found ? number + 1 : 0 };
     ok = ok && (!found || wal_segments_there(fs, last, &s, &err));
     for (size_t i = 0; ok && i < s.n; i++) {
         struct fs_stat st = { 0 };
-        ok = fs->stat(fs, wal_segment_path(&file, last, s.v[i]), &st, &err);
+        ok = fs->stat(fs, WAL_SEGMENT_PATH(last, s.v[i]), &st, &err);
         const uint64_t facts[] = { number, s.v[i], st.size_bytes, (uint64_t)st.mtime_ms };
         out->hash = str_hash(str_of((const char *)facts, sizeof facts), out->hash);
     }
     wal_segments_deinit(&s);
-    path_deinit(&folder);
-    path_deinit(&file);
     return ok;
 }
 
 bool checkpoints_remove_below(struct fs *fs, struct str dir, uint32_t number, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     uint32_t n;
     bool ok = fs->list(fs, dir, &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (checkpoint_number(name, &n) && n < number)
-            ok = fs_remove_tree(fs, path_set(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
+            ok = fs_remove_tree(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }
     buf_deinit(&names);
-    path_deinit(&path);
     return ok;
 }
 
@@ -107,12 +92,11 @@ struct checkpoint_writer {
     void *arg;
 };
 
-static bool put_item(struct checkpoint_writer *w, struct str bytes, uint8_t compression, struct wal_bounds bounds, struct err *err)
+bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err)
 {
-    struct wal_item item = { bytes, compression, &bounds };
-    bool ok = wal_log(&w->out, &item, 1, err);
-    if (ok && atomic_load(&w->out.is_stalled)) {
-        *err = w->out.last_error;
+    bool ok = wal_log(out, &item, 1, err);
+    if (ok && atomic_load(&out->is_stalled)) {
+        *err = out->last_error;
         return false;
     }
     return ok;
@@ -127,7 +111,7 @@ static bool put(struct checkpoint_writer *w, struct err *err)
     struct wal_bounds bounds = record_bounds(&w->record);
     bounds.mint = bounds.mint < w->mint ? w->mint : bounds.mint;
     struct wal_item item = wal_pack(buf_view(&w->bytes), WAL_SNAPPY, &w->packed);
-    return put_item(w, item.bytes, item.compression, bounds, err);
+    return checkpoint_put(&w->out, (struct wal_item){ item.bytes, item.compression, &bounds }, err);
 }
 
 static void keep_metadata(struct checkpoint_writer *w, const struct record_metadata *m)
@@ -251,15 +235,6 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
     return put(w, err);
 }
 
-/* The type of a record that is not unpacked; 0: it does not show. */
-static uint8_t type_of(const struct wal_reader *r, struct str packed)
-{
-    uint8_t type = 0;
-    if (r->compression == WAL_PLAIN && packed.n)
-        return (uint8_t)packed.p[0];
-    return r->compression == WAL_SNAPPY && snappy_first_byte(packed, &type) ? type : 0;
-}
-
 /* Does by its times what can be done with the record as a whole; false: its items have to be asked. */
 static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, struct str packed, struct wal_bounds bounds, bool *ok,
                       struct err *err)
@@ -269,7 +244,7 @@ static bool put_whole(struct checkpoint_writer *w, const struct wal_reader *r, s
         return true;
     if (bounds.mint < w->mint)
         return false;
-    *ok = put_item(w, packed, r->compression, bounds, err);
+    *ok = checkpoint_put(&w->out, (struct wal_item){ packed, r->compression, &bounds }, err);
     return true;
 }
 
@@ -278,7 +253,7 @@ static bool put_packed(struct checkpoint_writer *w, struct wal_reader *r, struct
 {
     struct str record = packed;
     bool ok;
-    if (record_has_times(type_of(r, packed)) &&
+    if (record_has_times(wal_reader_type(r, packed)) &&
         put_whole(w, r, packed, wal_times_get(times, r->segment, r->record_at), &ok, err))
         return ok;
     if (!wal_reader_unpack(r, &record, err) || !record_decode(&w->record, record, err))
@@ -299,11 +274,8 @@ static bool put_segments(struct checkpoint_writer *w, struct fs *fs, struct str 
     if (!wal_reader_open(&r, fs, dir, first, last, 0, err))
         return false;
     bool ok = true;
-    while (ok && got) {
-        ok = wal_reader_next_packed(&r, &packed, &got, err);
-        if (ok && got)
-            ok = put_packed(w, &r, packed, times, err);
-    }
+    while (ok && (ok = wal_reader_next_packed(&r, &packed, &got, err)) && got)
+        ok = put_packed(w, &r, packed, times, err);
     wal_reader_close(&r);
     return ok;
 }
@@ -311,21 +283,19 @@ static bool put_segments(struct checkpoint_writer *w, struct fs *fs, struct str 
 static bool put_all(struct checkpoint_writer *w, const struct checkpoint_plan *p, struct err *err)
 {
     uint32_t first = p->first;
-    struct path path = { 0 };
     struct wal_segments s = { 0 };
     uint32_t number = 0;
     bool found = false, ok = checkpoint_last(p->fs, p->dir, &found, &number, err);
     if (ok && found) {
         if (first > number + 1)
             ok = err_set(err, ERR_CORRUPT, "unexpected gap to last checkpoint. expected:%u, requested:%u", number + 1, first);
-        struct str last = checkpoint_path(&path, p->dir, number);
+        struct str last = CHECKPOINT_PATH(p->dir, number);
         ok = ok && wal_segments_list(p->fs, last, &s, err) &&
              (s.n == 0 || put_segments(w, p->fs, last, s.v[0], s.v[s.n - 1], p->checkpoint_times, err));
         if (first <= number)
             first = number + 1;
     }
     wal_segments_deinit(&s);
-    path_deinit(&path);
     return ok && put_segments(w, p->fs, p->dir, first, p->upto, p->log_times, err);
 }
 
@@ -367,35 +337,28 @@ static void writer_deinit(struct checkpoint_writer *w)
 bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
 {
     struct checkpoint_writer w = { .mint = p->all_from_memory ? INT64_MAX : p->mint, .keep = p->keep, .arg = p->arg };
-    struct path final = { 0 }, tmp = { 0 };
     struct wal_options o = { .write_bytes = WRITE_BYTES };
     struct wal_times times = { 0 };
     struct fs *fs = p->fs;
     struct err ignored;
-    checkpoint_path(&final, p->dir, p->upto);
-    struct str tmp_path = path_set(&tmp, "%.*s" SUFFIX_TMP, STR_ARG(buf_view(&final.text)));
-    bool ok = !fs_exists(fs, tmp_path) || fs_remove_tree(fs, tmp_path, err);
-    if (ok && wal_open(&w.out, fs, tmp_path, &o, err)) {
+    struct str final = CHECKPOINT_PATH(p->dir, p->upto), tmp_path = PATH("%s" SUFFIX_TMP, final.p);
+    bool ok = fs_remove_tree(fs, tmp_path, err) && wal_open(&w.out, fs, tmp_path, &o, err);
+    if (ok) {
         ok = put_log_or_memory(&w, p, err) && wal_maintain(&w.out, err);
         wal_times_now(&w.out, &times);
         wal_close(&w.out);
         if (ok && atomic_load(&w.out.stats.syncs) <= w.out.segment) /* one for each */
             ok = err_set(err, ERR_IO, "sync %.*s failed", STR_ARG(tmp_path));
-    } else {
-        ok = false;
     }
-    ok = ok && fs->sync_dir(fs, tmp_path, err) && fs->rename(fs, tmp_path, buf_view(&final.text), err) &&
+    ok = ok && fs->sync_dir(fs, tmp_path, err) && fs->rename(fs, tmp_path, final, err) &&
          fs->sync_dir(fs, p->dir, err);
-    if (!ok && fs_exists(fs, tmp_path) && !fs_remove_tree(fs, tmp_path, &ignored)) {
-        /* It has the suffix of unfinished ones and goes at the next opening. */
-    }
+    if (!ok) /* if it stays, it has the suffix of unfinished ones and goes at the next opening */
+        (void)!fs_remove_tree(fs, tmp_path, &ignored);
     wal_times_deinit(p->checkpoint_times); /* if it failed: who knows which of the two is there */
     if (ok)
         *p->checkpoint_times = times;
     else
         wal_times_deinit(&times);
     writer_deinit(&w);
-    path_deinit(&final);
-    path_deinit(&tmp);
     return ok;
 }

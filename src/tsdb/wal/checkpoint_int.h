@@ -7,7 +7,7 @@
 
 /* The newest checkpoint of a log's directory. *found false: there is none. ERR_CORRUPT: a checkpoint that is no directory. */
 MUST_CHECK bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *number, struct err *err);
-struct str checkpoint_path(struct path *p, struct str dir, uint32_t number);
+#define CHECKPOINT_PATH(dir, number) PATH("%.*s/" NAME_CHECKPOINT "%08u", STR_ARG(dir), (uint32_t)(number))
 
 /* What tells the last checkpoint from another, or from itself once somebody has touched it. False: the disk does not say. */
 struct checkpoint_files {
@@ -15,6 +15,9 @@ struct checkpoint_files {
     uint64_t hash;         /* of paths, sizes and times */
 };
 bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files *out);
+
+/* To a log that is a checkpoint or a snapshot in the making: it fails where wal_log() would wait for the disk. */
+MUST_CHECK bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err);
 
 typedef bool checkpoint_keep(void *arg, uint64_t ref);
 struct checkpoint_plan {

@@ -67,24 +67,22 @@ static enum verdict check_current(struct wal *w, struct str path, struct wal_sum
 
 bool wal_find_damage(struct wal *w, enum wal_look how, uint32_t *segment)
 {
-    struct path path = { 0 };
     struct str dir = buf_view(&w->dir.text);
     lock_take(&w->lock);
     const struct wal_sum now = { w->segment, w->crc, w->at };
     size_t n = w->finished_count;
     lock_give(&w->lock);
     *segment = now.segment;
-    bool found = check_current(w, wal_segment_path(&path, dir, now.segment), now, how) == DAMAGED;
+    bool found = check_current(w, WAL_SEGMENT_PATH(dir, now.segment), now, how) == DAMAGED;
     while (!found && n-- > 0) {
         lock_take(&w->lock); /* a cut may move the array */
         struct wal_finished f = w->finished[n];
         lock_give(&w->lock);
         *segment = f.sum.segment;
-        found = check_finished(w->fs, wal_segment_path(&path, dir, *segment), &f) == DAMAGED;
+        found = check_finished(w->fs, WAL_SEGMENT_PATH(dir, *segment), &f) == DAMAGED;
         lock_take(&w->lock);
         w->finished[n] = f;
         lock_give(&w->lock);
     }
-    path_deinit(&path);
     return found;
 }

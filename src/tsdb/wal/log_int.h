@@ -33,7 +33,7 @@ struct wal_segments { /* numbers, ascending */
 MUST_CHECK bool wal_segments_list(struct fs *fs, struct str dir, struct wal_segments *out, struct err *err);
 MUST_CHECK bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out, struct err *err); /* the same, gaps and all */
 void wal_segments_deinit(struct wal_segments *s);
-struct str wal_segment_path(struct path *p, struct str dir, uint32_t number);
+#define WAL_SEGMENT_PATH(dir, number) PATH("%.*s/%08u", STR_ARG(dir), (uint32_t)(number))
 
 /* ---- reading ---- */
 
@@ -42,7 +42,6 @@ struct wal_reader {
     struct str dir;        /* borrowed */
     uint32_t next_segment, last_segment;
     struct fs_file *file;
-    struct path path;
     uint32_t segment;      /* being read */
     uint64_t offset;       /* of the next fragment in it */
     uint64_t record_at;    /* where the last record begins */
@@ -63,6 +62,7 @@ MUST_CHECK bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str 
 MUST_CHECK bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got, struct err *err);
 /* The same record as it was logged; r->compression says how to read it. */
 MUST_CHECK bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got, struct err *err);
+uint8_t wal_reader_type(const struct wal_reader *r, struct str packed); /* without unpacking it; 0: it does not show */
 MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record, struct err *err); /* of the last one; in place */
 void wal_reader_close(struct wal_reader *r);
 void wal_reader_refresh(struct wal_reader *r); /* what was read ahead is read again: the segment has grown */

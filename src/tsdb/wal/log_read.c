@@ -71,11 +71,6 @@ void wal_segments_deinit(struct wal_segments *s)
     *s = (struct wal_segments){ 0 };
 }
 
-struct str wal_segment_path(struct path *p, struct str dir, uint32_t number)
-{
-    return path_set(p, "%.*s/%08u", STR_ARG(dir), number);
-}
-
 /* ---- reading ---- */
 
 bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first, uint32_t last, uint64_t offset,
@@ -85,7 +80,7 @@ bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32
     r->page = mem_alloc(WAL_READ_BYTES + WAL_PAGE_BYTES);
     if (first > last)
         return true;
-    struct str path = wal_segment_path(&r->path, dir, first);
+    struct str path = WAL_SEGMENT_PATH(dir, first);
     struct err own = { 0 };
     if (!fs->open(fs, path, FS_READ, &r->file, &own)) {
         wal_reader_close(r);
@@ -105,7 +100,6 @@ void wal_reader_close(struct wal_reader *r)
     mem_free(r->page);
     buf_deinit(&r->joined);
     buf_deinit(&r->plain);
-    path_deinit(&r->path);
     r->file = NULL;
     r->page = NULL;
 }
@@ -145,7 +139,7 @@ static bool corrupt(struct wal_reader *r, struct err *err, const char *fmt, ...)
     va_start(ap, fmt);
     err_vset(err, ERR_CORRUPT, fmt, ap);
     va_end(ap);
-    return err_wrap(err, "corruption in segment %.*s at %llu", STR_ARG(wal_segment_path(&r->path, r->dir, r->segment)),
+    return err_wrap(err, "corruption in segment %s at %llu", WAL_SEGMENT_PATH(r->dir, r->segment).p,
                     (unsigned long long)r->offset);
 }
 
@@ -157,7 +151,7 @@ static bool next_segment(struct wal_reader *r, bool *more, struct err *err)
     if (!*more)
         return true;
     uint32_t number = r->next_segment++;
-    if (!r->fs->open(r->fs, wal_segment_path(&r->path, r->dir, number), FS_READ, &r->file, err))
+    if (!r->fs->open(r->fs, WAL_SEGMENT_PATH(r->dir, number), FS_READ, &r->file, err))
         return err_wrap(err, "open WAL segment: %u", number);
     r->segment = number;
     r->offset = 0;
@@ -229,6 +223,14 @@ static bool take_fragment(struct wal_reader *r, size_t left, bool *whole, struct
     return true;
 }
 
+uint8_t wal_reader_type(const struct wal_reader *r, struct str packed)
+{
+    uint8_t type = 0;
+    if (r->compression == WAL_PLAIN && packed.n)
+        return (uint8_t)packed.p[0];
+    return r->compression == WAL_SNAPPY && snappy_first_byte(packed, &type) ? type : 0;
+}
+
 bool wal_reader_unpack(struct wal_reader *r, struct str *record, struct err *err)
 {
     struct err own = { 0 };
@@ -298,31 +300,27 @@ bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got, struct
 static bool remove_later(struct fs *fs, struct str dir, uint32_t segment, struct err *err)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     uint32_t number;
     bool ok = fs->list(fs, dir, &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (name_number(name, &number) && number > segment)
-            ok = fs->remove(fs, path_set(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
+            ok = fs->remove(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }
     buf_deinit(&names);
-    path_deinit(&path);
     return ok;
 }
 
 bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end, struct err *err)
 {
-    struct path path = { 0 };
     struct fs_file *f = NULL;
     static const uint8_t zeros[WAL_PAGE_BYTES];
     size_t pad = (size_t)(-record_end % WAL_PAGE_BYTES);
     bool ok = remove_later(fs, dir, segment, err) &&
-              fs->open(fs, wal_segment_path(&path, dir, segment), FS_READ | FS_WRITE, &f, err) &&
+              fs->open(fs, WAL_SEGMENT_PATH(dir, segment), FS_READ | FS_WRITE, &f, err) &&
               fs->truncate(fs, f, record_end, err) && (pad == 0 || fs->write(fs, f, record_end, zeros, pad, err)) &&
               fs->sync(fs, f, err) && fs->sync_dir(fs, dir, err);
     if (f)
         fs->close(fs, f);
-    path_deinit(&path);
     return ok;
 }

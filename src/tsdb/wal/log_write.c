@@ -25,11 +25,9 @@
 
 static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 {
-    struct path path = { 0 };
     struct fs_file *f;
-    bool ok = w->fs->open(w->fs, wal_segment_path(&path, buf_view(&w->dir.text), number),
+    bool ok = w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number),
                           FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err);
-    path_deinit(&path);
     if (!ok)
         return false;
     w->file = f;
@@ -50,25 +48,23 @@ static void note_finished(struct wal *w, struct wal_finished f)
 static bool first_segment(struct wal *w, struct str dir, uint32_t *number, struct err *err)
 {
     struct wal_segments s = { 0 };
-    struct path path = { 0 };
     bool found;
     uint32_t checkpoint = 0;
     bool ok = checkpoint_last(w->fs, dir, &found, &checkpoint, err) && wal_segments_list(w->fs, dir, &s, err);
     *number = s.n ? s.v[s.n - 1] + 1 : 0;
     if (ok && found && *number <= checkpoint) {
         for (size_t i = 0; ok && i < s.n; i++)
-            ok = w->fs->remove(w->fs, wal_segment_path(&path, dir, s.v[i]), err);
+            ok = w->fs->remove(w->fs, WAL_SEGMENT_PATH(dir, s.v[i]), err);
         *number = checkpoint + 1;
     } else if (s.n) {
         w->left_first = s.v[0];
         w->left_end = *number;
         for (size_t i = 0; ok && i < s.n; i++) {
             struct fs_stat st = { 0 };
-            ok = w->fs->stat(w->fs, wal_segment_path(&path, dir, s.v[i]), &st, err);
+            ok = w->fs->stat(w->fs, WAL_SEGMENT_PATH(dir, s.v[i]), &st, err);
             note_finished(w, (struct wal_finished){ { .segment = s.v[i], .bytes = st.size_bytes }, true, st.mtime_ms });
         }
     }
-    path_deinit(&path);
     wal_segments_deinit(&s);
     return ok;
 }
@@ -270,13 +266,12 @@ bool wal_cut(struct wal *w, struct err *err)
 
 static bool sync_left(struct wal *w, struct err *err)
 {
-    struct path path = { 0 };
     struct str dir = buf_view(&w->dir.text);
     bool ok = true;
     while (ok && w->left_first < w->left_end) {
         struct fs_file *f;
         struct err own = { 0 };
-        if (w->fs->open(w->fs, wal_segment_path(&path, dir, w->left_first), FS_READ, &f, &own)) {
+        if (w->fs->open(w->fs, WAL_SEGMENT_PATH(dir, w->left_first), FS_READ, &f, &own)) {
             ok = w->fs->sync(w->fs, f, err);
             w->fs->close(w->fs, f);
         } else if (own.code != ERR_NOT_FOUND) { /* a checkpoint may have replaced it */
@@ -285,7 +280,6 @@ static bool sync_left(struct wal *w, struct err *err)
         }
         w->left_first += ok;
     }
-    path_deinit(&path);
     return ok;
 }
 
@@ -339,11 +333,10 @@ void wal_times_now(struct wal *w, struct wal_times *out)
 bool wal_truncate(struct wal *w, uint32_t number, struct err *err)
 {
     struct wal_segments s;
-    struct path path = { 0 };
     struct str dir = buf_view(&w->dir.text);
     bool ok = wal_segments_there(w->fs, dir, &s, err);
     for (size_t i = 0; ok && i < s.n && s.v[i] < number; i++)
-        ok = w->fs->remove(w->fs, wal_segment_path(&path, dir, s.v[i]), err);
+        ok = w->fs->remove(w->fs, WAL_SEGMENT_PATH(dir, s.v[i]), err);
     atomic_fetch_add_explicit(&w->stats.truncations, 1, memory_order_relaxed);
     if (!ok)
         atomic_fetch_add_explicit(&w->stats.failed_truncations, 1, memory_order_relaxed);
@@ -356,14 +349,12 @@ bool wal_truncate(struct wal *w, uint32_t number, struct err *err)
     w->finished_count = n;
     lock_give(&w->lock);
     wal_segments_deinit(&s);
-    path_deinit(&path);
     return ok;
 }
 
 uint64_t wal_dir_bytes(struct fs *fs, struct str dir)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     struct err ignored;
     uint64_t total = 0;
@@ -373,11 +364,10 @@ uint64_t wal_dir_bytes(struct fs *fs, struct str dir)
     }
     for (rest = buf_view(&names); names_next(&rest, &name);) {
         struct fs_stat st;
-        struct str p = path_set(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
+        struct str p = PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
         if (fs->stat(fs, p, &st, &ignored))
             total += st.is_dir ? wal_dir_bytes(fs, p) : st.size_bytes;
     }
     buf_deinit(&names);
-    path_deinit(&path);
     return total;
 }

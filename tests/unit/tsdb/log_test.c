@@ -245,7 +245,6 @@ static void of_a_long_segment_a_look_reads_what_is_new_and_now_and_then_all(void
         struct wal w;
         struct err err = { 0 };
         struct buf b = { 0 };
-        struct path p = { 0 };
         struct fs_file *f;
         uint32_t segment;
         buf_fill(&b, 1, 17u << 20); /* all of it at every third look */
@@ -253,14 +252,13 @@ static void of_a_long_segment_a_look_reads_what_is_new_and_now_and_then_all(void
         put(&w, buf_view(&b), WAL_PLAIN);
         assert_false(wal_find_damage(&w, WAL_LOOK_RUNNING, &segment));
         put(&w, STR("new"), WAL_PLAIN);
-        assert_true(fs->open(fs, wal_segment_path(&p, DIR, 0), FS_WRITE, &f, &err));
+        assert_true(fs->open(fs, WAL_SEGMENT_PATH(DIR, 0), FS_WRITE, &f, &err));
         assert_true(fs->write(fs, f, in_the_new ? w.at - 1 : 100, "?", 1, &err));
         fs->close(fs, f);
         assert_int_equal(wal_find_damage(&w, last ? WAL_LOOK_LAST : WAL_LOOK_RUNNING, &segment), in_the_new || last);
         for (int i = 0; i < 2; i++)
             assert_true(wal_find_damage(&w, WAL_LOOK_RUNNING, &segment));
         wal_close(&w);
-        path_deinit(&p);
         buf_deinit(&b);
         memfs_free(m);
     }
@@ -452,7 +450,6 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     assert_false(checkpoint_write(&plan, &err)); /* or the segments would go for one that a power cut may take */
     assert_true(checkpoint_write(&plan, &err));
     wal_times_deinit(&new_times);
-    struct path p = { 0 };
     struct wal_reader r;
     struct str record;
     struct record rec = { 0 };
@@ -461,7 +458,7 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     size_t series = 0, samples = 0, metadata = 0;
     assert_true(checkpoint_last(fs, DIR, &found, &number, &err));
     assert_true(found && number == 2);
-    struct str dir = checkpoint_path(&p, DIR, 2);
+    struct str dir = CHECKPOINT_PATH(DIR, 2);
     assert_true(wal_reader_open(&r, fs, dir, 0, 0, 0, &err));
     while (got) {
         assert_true(wal_reader_next(&r, &record, &got, &err));
@@ -479,7 +476,6 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     assert_int_equal(metadata, 1);
     wal_reader_close(&r);
     record_deinit(&rec);
-    path_deinit(&p);
     buf_deinit(&b);
     memfs_free(m);
 }
@@ -564,7 +560,6 @@ static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void
     struct memfs *m = memfs_new();
     struct wal_times noted = { 0 }, unknown = { 0 };
     struct err err = { 0 };
-    struct path p = { 0 };
     write_wandering(m, &noted);
     assert_true(noted.n > 8);
     for (int by_times = 0; by_times < 2; by_times++) {
@@ -584,15 +579,15 @@ static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void
             for (uint32_t k = 0; k <= upto; k++) { /* the log itself, cut to one segment at a time */
                 struct memfs *one = memfs_new();
                 struct buf bytes = { 0 };
-                assert_true(memfs_get(m, wal_segment_path(&p, DIR, k), &bytes));
-                memfs_put(one, wal_segment_path(&p, DIR, 0), buf_view(&bytes));
+                assert_true(memfs_get(m, WAL_SEGMENT_PATH(DIR, k), &bytes));
+                memfs_put(one, WAL_SEGMENT_PATH(DIR, 0), buf_view(&bytes));
                 struct kept part = kept_in(one, DIR, mints[i]);
                 want.n += part.n;
                 want.sum += part.sum;
                 buf_deinit(&bytes);
                 memfs_free(one);
             }
-            struct kept got = kept_in(own, checkpoint_path(&p, DIR, upto), INT64_MIN);
+            struct kept got = kept_in(own, CHECKPOINT_PATH(DIR, upto), INT64_MIN);
             assert_int_equal(got.n, want.n);
             assert_int_equal(got.sum, want.sum);
         }
@@ -600,7 +595,6 @@ static void a_checkpoint_by_noted_times_keeps_what_one_that_reads_all_keeps(void
         memfs_free(own);
     }
     wal_times_deinit(&noted);
-    path_deinit(&p);
     memfs_free(m);
 }
 
