@@ -25,6 +25,8 @@
  * labels. What a failure leaves is removed if it can be. */
 MUST_CHECK bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir, const struct thanos_meta *t, bool hashes,
                                     wall_ms now, struct err *err);
+/* Puts *t into *m, and that into the bucket as the block's meta.json. */
+MUST_CHECK bool bucket_block_put_meta(struct bucket *b, struct block_meta *m, const struct thanos_meta *t, struct err *err);
 /* Into <dir>, which is made; meta.json is written last there, too. Memory: one piece of a few MiB, whatever the block's size.
  * Downloads are not synced: they are for this process, and the next one fetches them again. */
 MUST_CHECK bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs, struct str dir, struct err *err);

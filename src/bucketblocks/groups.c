@@ -52,7 +52,7 @@ static int by_time(const void *a, const void *b)
         return x->meta.mint < y->meta.mint ? -1 : 1;
     if (x->meta.maxt != y->meta.maxt)
         return x->meta.maxt < y->meta.maxt ? -1 : 1;
-    return memcmp(x->ulid.text, y->ulid.text, ULID_TEXT);
+    return ulid_cmp(&x->ulid, &y->ulid);
 }
 
 static int by_key(const void *a, const void *b)
@@ -90,7 +90,7 @@ static bool has_all_sources(const struct block_meta *more, const struct block_me
 {
     size_t at = 0;
     for (size_t i = 0; i < less->sources_count; i++, at++) { /* both are sorted */
-        while (at < more->sources_count && memcmp(more->sources[at].text, less->sources[i].text, ULID_TEXT) < 0)
+        while (at < more->sources_count && ulid_cmp(&more->sources[at], &less->sources[i]) < 0)
             at++;
         if (at == more->sources_count || !ulid_eq(&more->sources[at], &less->sources[i]))
             return false;
@@ -105,7 +105,7 @@ const struct bucket_block *block_group_covers(const struct block_group *g, const
         const struct bucket_block *c = g->v[i];
         if (c == b || (c->marked[MARK_DELETION] && !b->marked[MARK_DELETION]) || c->meta.sources_count < count)
             continue;
-        bool wins = c->meta.sources_count > count || memcmp(c->ulid.text, b->ulid.text, ULID_TEXT) < 0;
+        bool wins = c->meta.sources_count > count || ulid_cmp(&c->ulid, &b->ulid) < 0;
         if (wins && has_all_sources(&c->meta, &b->meta))
             return c;
     }

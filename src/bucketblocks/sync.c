@@ -51,11 +51,6 @@ static bool note(void *arg, const struct bucket_object *o, struct err *err)
     return true;
 }
 
-static int by_name(const void *a, const void *b)
-{
-    return memcmp(((const struct found *)a)->ulid.text, ((const struct found *)b)->ulid.text, ULID_TEXT);
-}
-
 /* ---- reading ---- */
 
 struct reading {
@@ -120,11 +115,10 @@ static void decode_mark(struct bucket_block *b, int mark, struct str json)
 static void read_one(void *job, size_t i)
 {
     struct reading *r = &((struct reading *)job)[i];
-    struct path path = { 0 };
     struct buf json = { 0 };
     const char *file = r->mark < 0 ? NAME_META : block_mark_names[r->mark];
     size_t limit = r->mark < 0 ? META_BYTES_MAX : MARK_BYTES_MAX;
-    if (bucket_get(r->bucket, path_set(&path, "%s/%s", r->block->ulid.text, file), 0, limit, &json, &r->err)) {
+    if (bucket_get(r->bucket, PATH("%s/%s", r->block->ulid.text, file), 0, limit, &json, &r->err)) {
         if (r->mark < 0)
             decode_meta(r->block, buf_view(&json));
         else
@@ -134,7 +128,6 @@ static void read_one(void *job, size_t i)
         if (r->mark < 0)
             r->block->state = BLOCK_PARTIAL;
     }
-    path_deinit(&path);
     buf_deinit(&json);
 }
 
@@ -172,13 +165,6 @@ void bucket_blocks_deinit(struct bucket_blocks *all)
     *all = (struct bucket_blocks){ 0 };
 }
 
-static void forget_meta(struct bucket_block *b)
-{
-    block_meta_deinit(&b->meta);
-    arena_reset(&b->texts);
-    b->thanos = (struct thanos_meta){ 0 };
-}
-
 static void update(struct bucket_block *b, const struct found *f, struct bucket *bucket, struct readings *metas, struct readings *marks)
 {
     b->size_bytes = f->size_bytes;
@@ -186,7 +172,9 @@ static void update(struct bucket_block *b, const struct found *f, struct bucket 
     if (!f->meta) {
         b->state = BLOCK_PARTIAL;
     } else if (b->state != BLOCK_WHOLE) {
-        forget_meta(b);
+        block_meta_deinit(&b->meta);
+        arena_reset(&b->texts);
+        b->thanos = (struct thanos_meta){ 0 };
         b->state = BLOCK_UNREAD;
         add_reading(metas, bucket, b, -1);
     }
@@ -204,7 +192,7 @@ static void join(struct bucket_blocks *all, const struct walk *w, struct bucket 
     size_t old = 0;
     for (size_t i = 0; i < w->n; i++) {
         int c = -1;
-        while (old < all->n && (c = memcmp(all->v[old]->ulid.text, w->v[i].ulid.text, ULID_TEXT)) < 0)
+        while (old < all->n && (c = ulid_cmp(&all->v[old]->ulid, &w->v[i].ulid)) < 0)
             free_block(all->v[old++]);
         struct bucket_block *b;
         if (old < all->n && c == 0) {
@@ -230,7 +218,7 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_para
     bool ok = bucket_list(b, STR_EMPTY, true, note, &w, err) || err_wrap(err, "list blocks");
     if (ok) {
         if (w.n)
-            qsort(w.v, w.n, sizeof *w.v, by_name); /* mostly it is */
+            qsort(w.v, w.n, sizeof *w.v, ulid_cmp); /* mostly it is */
         join(all, &w, b, &metas, &marks);
         ok = read_all(&metas, parallel, parallel_arg, err) && read_all(&marks, parallel, parallel_arg, err);
     }

@@ -41,6 +41,7 @@ static void read_file(struct json_reader *r, struct arena *a, struct thanos_file
 {
     struct str key, s = STR_EMPTY;
     int64_t size = 0;
+    f->sha256 = STR_EMPTY;
     jr_object(r);
     while (jr_member(r, &key)) {
         if (str_eq(key, STR("rel_path")))
@@ -58,23 +59,12 @@ static void read_file(struct json_reader *r, struct arena *a, struct thanos_file
 
 static void read_files(struct json_reader *r, struct arena *a, struct thanos_meta *t)
 {
-    struct thanos_file *v = NULL;
-    size_t n = 0, capacity = 0;
+    size_t capacity = t->files_count = 0;
     jr_array(r);
-    while (jr_element(r)) {
-        if (n == FILES_MAX) {
-            jr_fail(r, "more than %d files", FILES_MAX);
-            break;
-        }
-        MEM_RESERVE(v, capacity, n + 1);
-        v[n] = (struct thanos_file){ .sha256 = STR_EMPTY };
-        read_file(r, a, &v[n++]);
+    while (jr_element(r) && (t->files_count < FILES_MAX || jr_fail(r, "more than %d files", FILES_MAX))) {
+        ARENA_RESERVE(a, t->files, capacity, t->files_count + 1);
+        read_file(r, a, &t->files[t->files_count++]);
     }
-    t->files = arena_alloc_array(a, n, sizeof *v);
-    if (n)
-        memcpy(t->files, v, n * sizeof *v);
-    t->files_count = n;
-    mem_free(v);
 }
 
 static void read_index_stats(struct json_reader *r, struct thanos_meta *t)

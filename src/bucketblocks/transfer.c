@@ -14,11 +14,6 @@ const char *const block_mark_names[BLOCK_MARKS] = {
     [MARK_NO_DOWNSAMPLE] = "no-downsample-mark.json",
 };
 
-static struct str object_name(struct path *p, const struct ulid *u, struct str name)
-{
-    return path_set(p, "%s/%.*s", u->text, STR_ARG(name));
-}
-
 /* ---- upload ---- */
 
 struct upload {
@@ -30,7 +25,6 @@ struct upload {
     struct arena arena;
     struct thanos_meta thanos; /* as it will stand there */
     size_t capacity;
-    struct path path, object;
 };
 
 static bool hash_file(struct upload *u, struct str path, struct str *hex, struct err *err)
@@ -57,7 +51,7 @@ static bool hash_file(struct upload *u, struct str path, struct str *hex, struct
 static struct thanos_file *add_file(struct upload *u, struct str name)
 {
     struct thanos_meta *t = &u->thanos;
-    MEM_RESERVE(t->files, u->capacity, t->files_count + 1);
+    ARENA_RESERVE(&u->arena, t->files, u->capacity, t->files_count + 1);
     t->files[t->files_count] = (struct thanos_file){ .name = arena_str(&u->arena, name), .sha256 = STR_EMPTY };
     return &t->files[t->files_count++];
 }
@@ -66,37 +60,32 @@ static bool send_file(struct upload *u, struct str name, struct err *err)
 {
     struct fs_stat st;
     struct thanos_file *f = add_file(u, name);
-    struct str path = path_set(&u->path, "%.*s/%.*s", STR_ARG(u->dir), STR_ARG(name));
+    struct str path = PATH("%.*s/%.*s", STR_ARG(u->dir), STR_ARG(name));
     if (!u->fs->stat(u->fs, path, &st, err) || (u->hashes && !hash_file(u, path, &f->sha256, err)))
         return false;
     f->size_bytes = st.size_bytes;
-    return bucket_put_file(u->bucket, object_name(&u->object, u->ulid, name), u->fs, path, err) ||
+    return bucket_put_file(u->bucket, PATH("%s/%.*s", u->ulid->text, STR_ARG(name)), u->fs, path, err) ||
            err_wrap(err, "upload %.*s", STR_ARG(name));
 }
 
 static bool send_chunks(struct upload *u, struct err *err)
 {
     struct buf names = { 0 };
-    struct path relative = { 0 };
     struct str rest, name;
-    bool ok = u->fs->list(u->fs, path_set(&u->path, "%.*s/" NAME_CHUNKS, STR_ARG(u->dir)), &names, err);
+    bool ok = u->fs->list(u->fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(u->dir)), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
-        ok = send_file(u, path_set(&relative, NAME_CHUNKS "/%.*s", STR_ARG(name)), err);
-    path_deinit(&relative);
+        ok = send_file(u, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)), err);
     buf_deinit(&names);
     return ok;
 }
 
-static bool send_meta(struct upload *u, struct block_meta *m, wall_ms now, struct err *err)
+bool bucket_block_put_meta(struct bucket *b, struct block_meta *m, const struct thanos_meta *t, struct err *err)
 {
     struct buf json = { 0 };
-    add_file(u, STR(NAME_META));
-    u->thanos.uploaded = wire_time_from_ms(now);
-    thanos_meta_write(m, &u->thanos);
+    thanos_meta_write(m, t);
     block_meta_encode(m, &json);
     buf_byte(&json, '\n');
-    bool ok = bucket_put(u->bucket, object_name(&u->object, u->ulid, STR(NAME_META)), buf_view(&json), err) ||
-              err_wrap(err, "upload meta.json");
+    bool ok = bucket_put(b, PATH("%s/" NAME_META, m->ulid.text), buf_view(&json), err);
     buf_deinit(&json);
     return ok;
 }
@@ -114,17 +103,15 @@ bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir, const 
     arena_init(&u.arena, ARENA_NO_LIMIT);
     bool labelled = t->labels.n > 0 || err_set(err, ERR_INVALID, "empty external labels are not allowed for Thanos block");
     bool sent = labelled && send_chunks(&u, err) && send_file(&u, STR(NAME_INDEX), err);
+    add_file(&u, STR(NAME_META));
+    u.thanos.uploaded = wire_time_from_ms(now);
     /* A meta.json whose upload failed may be there all the same: then the block is whole, and stays. */
-    bool ok = sent && send_meta(&u, &m, now, err);
+    bool ok = sent && (bucket_block_put_meta(b, &m, &u.thanos, err) || err_wrap(err, "upload meta.json"));
     if (!ok)
         err_wrap(err, "block %s", m.ulid.text);
-    if (labelled && !sent && !bucket_remove_folder(b, ulid_str(&m.ulid), &ignored)) {
-        /* It stays as a partial block, which the compactor removes in its time. */
-    }
-    mem_free(u.thanos.files);
+    if (labelled && !sent) /* if it stays it is a partial block, which the compactor removes in its time */
+        (void)!bucket_remove_folder(b, ulid_str(&m.ulid), &ignored);
     arena_deinit(&u.arena);
-    path_deinit(&u.path);
-    path_deinit(&u.object);
     block_meta_deinit(&m);
     return ok;
 }
@@ -135,7 +122,6 @@ struct download {
     struct bucket *bucket;
     struct fs *fs;
     struct str dir;
-    struct path path;
 };
 
 /* Names come from outside: only those that a block has, and none that leads out of the folder. */
@@ -152,7 +138,7 @@ static bool fetch_object(void *arg, const struct bucket_object *o, struct err *e
     struct download *d = arg;
     struct str name = str_from(o->name, ULID_TEXT + 1);
     return !is_file_of_block(name) ||
-           bucket_get_file(d->bucket, o->name, d->fs, path_set(&d->path, "%.*s/%.*s", STR_ARG(d->dir), STR_ARG(name)), err);
+           bucket_get_file(d->bucket, o->name, d->fs, PATH("%.*s/%.*s", STR_ARG(d->dir), STR_ARG(name)), err);
 }
 
 static bool write_file(struct fs *fs, struct str path, struct str bytes, struct err *err)
@@ -168,15 +154,12 @@ static bool write_file(struct fs *fs, struct str path, struct str bytes, struct 
 bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs, struct str dir, struct err *err)
 {
     struct download d = { .bucket = b, .fs = fs, .dir = dir };
-    struct path object = { 0 };
     struct buf meta = { 0 };
     /* First of all the meta.json: without it there is no block. */
-    bool ok = bucket_get(b, object_name(&object, u, STR(NAME_META)), 0, META_BYTES_MAX, &meta, err) &&
-              fs_mkdir_all(fs, path_set(&d.path, "%.*s/" NAME_CHUNKS, STR_ARG(dir)), err) &&
+    bool ok = bucket_get(b, PATH("%s/" NAME_META, u->text), 0, META_BYTES_MAX, &meta, err) &&
+              fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(dir)), err) &&
               bucket_list(b, ulid_str(u), true, fetch_object, &d, err) &&
-              write_file(fs, path_set(&d.path, "%.*s/" NAME_META, STR_ARG(dir)), buf_view(&meta), err);
-    path_deinit(&object);
-    path_deinit(&d.path);
+              write_file(fs, PATH("%.*s/" NAME_META, STR_ARG(dir)), buf_view(&meta), err);
     buf_deinit(&meta);
     return ok || err_wrap(err, "block %s", u->text);
 }
@@ -196,12 +179,9 @@ static bool remove_object(void *arg, const struct bucket_object *o, struct err *
 
 bool bucket_block_remove(struct bucket *b, const struct ulid *u, struct err *err)
 {
-    struct path meta = { 0 }, mark = { 0 };
-    struct removal r = { .bucket = b, .last = object_name(&mark, u, str_c(block_mark_names[MARK_DELETION])) };
-    bool ok = bucket_remove(b, object_name(&meta, u, STR(NAME_META)), err) && bucket_list(b, ulid_str(u), true, remove_object, &r, err) &&
+    struct removal r = { .bucket = b, .last = PATH("%s/%s", u->text, block_mark_names[MARK_DELETION]) };
+    bool ok = bucket_remove(b, PATH("%s/" NAME_META, u->text), err) && bucket_list(b, ulid_str(u), true, remove_object, &r, err) &&
               bucket_remove(b, r.last, err);
-    path_deinit(&meta);
-    path_deinit(&mark);
     return ok || err_wrap(err, "remove block %s", u->text);
 }
 
@@ -214,12 +194,10 @@ static void mark_encode(const struct ulid *u, enum block_mark mark, struct str r
     json_writer_init(&w, out);
     jw_object(&w);
     jw_kv(&w, STR("id"), ulid_str(u));
-    jw_key(&w, STR("version"));
-    jw_i64(&w, 1);
+    jw_kv_i64(&w, STR("version"), 1);
     if (details.n)
         jw_kv(&w, STR("details"), details);
-    jw_key(&w, str_c(times[mark]));
-    jw_i64(&w, now / 1000);
+    jw_kv_i64(&w, str_c(times[mark]), now / 1000);
     if (mark != MARK_DELETION)
         jw_kv(&w, STR("reason"), reason);
     jw_object_end(&w);
@@ -228,10 +206,9 @@ static void mark_encode(const struct ulid *u, enum block_mark mark, struct str r
 bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark mark, struct str reason, struct str details, wall_ms now,
                        bool *added, struct err *err)
 {
-    struct path path = { 0 };
     struct buf json = { 0 };
     bool there;
-    struct str name = object_name(&path, u, str_c(block_mark_names[mark]));
+    struct str name = PATH("%s/%s", u->text, block_mark_names[mark]);
     bool ok = bucket_exists(b, name, &there, err);
     if (ok && !there) {
         mark_encode(u, mark, reason, details, now, &json);
@@ -239,15 +216,12 @@ bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark m
     }
     if (ok && added)
         *added = !there;
-    path_deinit(&path);
     buf_deinit(&json);
     return ok || err_wrap(err, "mark block %s", u->text);
 }
 
 bool bucket_block_unmark(struct bucket *b, const struct ulid *u, enum block_mark mark, struct err *err)
 {
-    struct path path = { 0 };
-    bool ok = bucket_remove(b, object_name(&path, u, str_c(block_mark_names[mark])), err);
-    path_deinit(&path);
+    bool ok = bucket_remove(b, PATH("%s/%s", u->text, block_mark_names[mark]), err);
     return ok || err_wrap(err, "take back the mark of block %s", u->text);
 }

@@ -62,10 +62,8 @@ struct bucket_store {
 
 static void remove_below(const struct bucket_store *s, const struct ulid *u, const char *name)
 {
-    struct path path = { 0 };
     struct err ignored;
-    (void)!fs_remove_tree(s->o.fs, path_set(&path, "%.*s/%s%s", STR_ARG(s->o.folder), u->text, name), &ignored);
-    path_deinit(&path);
+    (void)!fs_remove_tree(s->o.fs, PATH("%.*s/%s%s", STR_ARG(s->o.folder), u->text, name), &ignored);
 }
 
 /* Returns how many bytes it was. */
@@ -255,7 +253,7 @@ static struct view *build_view(struct bucket_store *s, const struct view *old, w
     arena_init(&v->arena, ARENA_NO_LIMIT);
     v->filter = block_filter_at(&s->o.filter, now);
     for (size_t i = 0; i < s->all.n; i++)
-        if (s->all.v[i]->state == BLOCK_WHOLE && block_filter_accepts(&s->o.filter, s->all.v[i], now))
+        if (block_filter_accepts(&s->o.filter, s->all.v[i], now))
             taken[n++] = s->all.v[i];
     block_groups_build(&groups, taken, n, &(struct str_list){ 0 });
     v->blocks = arena_alloc_array(&v->arena, n, sizeof *v->blocks);
@@ -287,7 +285,6 @@ static struct view *build_view(struct bucket_store *s, const struct view *old, w
 static void clean_folder(struct bucket_store *s, const struct view *v)
 {
     struct buf names = { 0 };
-    struct path path = { 0 };
     struct str rest, name;
     struct err ignored;
     bool ok = s->o.fs->list(s->o.fs, s->o.folder, &names, &ignored);
@@ -297,13 +294,12 @@ static void clean_folder(struct bucket_store *s, const struct view *v)
         if (!ulid_parse(name, &u))
             continue;
         struct held *h = find_held(v, &u);
-        const bool stays = h && s->o.fs->stat(s->o.fs, path_set(&path, "%.*s/%s/" NAME_INDEX, STR_ARG(s->o.folder), u.text), &st, &ignored);
+        const bool stays = h && s->o.fs->stat(s->o.fs, PATH("%.*s/%s/" NAME_INDEX, STR_ARG(s->o.folder), u.text), &st, &ignored);
         if (stays)
             atomic_store(&h->left_bytes, st.size_bytes);
         remove_below(s, &u, stays ? "/" NAME_CHUNKS : "");
     }
     buf_deinit(&names);
-    path_deinit(&path);
 }
 
 bool bucket_store_sync(struct bucket_store *s, wall_ms now, struct err *err)

@@ -6,10 +6,7 @@
 
 static bool open_chunk_file(struct fetched *f, size_t index, unsigned flags, struct fs_file **file, struct err *err)
 {
-    struct path path = { 0 };
-    bool ok = f->fs->open(f->fs, path_set(&path, "%.*s/" NAME_CHUNKS "/%06zu", STR_ARG(buf_view(&f->folder)), index + 1), flags, file, err);
-    path_deinit(&path);
-    return ok;
+    return f->fs->open(f->fs, PATH("%.*s/" NAME_CHUNKS "/%06zu", STR_ARG(buf_view(&f->folder)), index + 1), flags, file, err);
 }
 
 static bool write_range(struct fetched *f, struct str name, size_t index, uint64_t at, uint64_t n, struct err *err)
@@ -57,12 +54,9 @@ static __attribute__((noinline)) bool fill(struct fetched *f, size_t index, uint
     uint64_t end = n < file->size_bytes && at < file->size_bytes - n ? at + n : file->size_bytes;
     const uint64_t last = (end + FETCH_PAGE_BYTES - 1) / FETCH_PAGE_BYTES;
     for (uint64_t from = at / FETCH_PAGE_BYTES, upto = last; missing(f, file, &from, &upto); from = upto, upto = last) {
-        struct path name = { 0 };
         uint64_t start = from * FETCH_PAGE_BYTES, stop = upto * FETCH_PAGE_BYTES;
         stop = stop < file->size_bytes ? stop : file->size_bytes;
-        bool ok = write_range(f, path_set(&name, "%s/" NAME_CHUNKS "/%06zu", f->ulid.text, index + 1), index, start, stop - start, err);
-        path_deinit(&name);
-        if (!ok)
+        if (!write_range(f, PATH("%s/" NAME_CHUNKS "/%06zu", f->ulid.text, index + 1), index, start, stop - start, err))
             return err_wrap(err, "block %s", f->ulid.text);
         for (uint64_t page = from; page < upto; page++)
             file->there[page] = true;
@@ -79,22 +73,16 @@ static bool need(void *arg, size_t index, uint64_t at, uint64_t n, struct err *e
     return (n <= FETCH_PAGE_BYTES - at % FETCH_PAGE_BYTES && f->files[index].there[at / FETCH_PAGE_BYTES]) || fill(f, index, at, n, err);
 }
 
-struct sizes {
-    struct fetched *f;
-    size_t capacity;
-};
-
 static bool note_size(void *arg, const struct bucket_object *o, struct err *err)
 {
-    struct sizes *s = arg;
-    struct fetched *f = s->f;
+    struct fetched *f = arg;
     uint32_t number;
     struct str name = str_from(o->name, str_rfind_byte(o->name, '/') + 1);
     if (!name_number(name, &number))
         return true;
     if (number != f->files_count + 1)
         return err_set(err, ERR_CORRUPT, "block %s: chunk file %zu is missing", f->ulid.text, f->files_count + 1);
-    MEM_RESERVE(f->files, s->capacity, f->files_count + 1);
+    MEM_RESERVE(f->files, f->files_capacity, f->files_count + 1);
     f->files[f->files_count++] = (struct fetched_file){ .size_bytes = o->size_bytes,
                                                         .there = mem_alloc_array((size_t)(o->size_bytes / FETCH_PAGE_BYTES) + 1, sizeof(_Atomic bool)) };
     return true;
@@ -102,10 +90,8 @@ static bool note_size(void *arg, const struct bucket_object *o, struct err *err)
 
 static bool make_chunk_files(struct fetched *f, struct err *err)
 {
-    struct path path = { 0 };
-    struct sizes sizes = { .f = f };
-    bool ok = fs_mkdir_all(f->fs, path_set(&path, "%.*s/" NAME_CHUNKS, STR_ARG(buf_view(&f->folder))), err) &&
-              bucket_list(f->bucket, path_set(&path, "%s/" NAME_CHUNKS, f->ulid.text), false, note_size, &sizes, err);
+    bool ok = fs_mkdir_all(f->fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(buf_view(&f->folder))), err) &&
+              bucket_list(f->bucket, PATH("%s/" NAME_CHUNKS, f->ulid.text), false, note_size, f, err);
     for (size_t i = 0; ok && i < f->files_count; i++) {
         struct fs_file *file = NULL;
         ok = open_chunk_file(f, i, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err) && f->fs->truncate(f->fs, file, f->files[i].size_bytes, err) &&
@@ -113,7 +99,6 @@ static bool make_chunk_files(struct fetched *f, struct err *err)
         if (file)
             f->fs->close(f->fs, file);
     }
-    path_deinit(&path);
     return ok;
 }
 
@@ -122,25 +107,8 @@ static bool make_chunk_files(struct fetched *f, struct err *err)
 /* Whole or not at all. */
 static bool fetch_file(struct fetched *f, const char *name, struct err *err)
 {
-    struct path from = { 0 }, to = { 0 }, tmp = { 0 };
-    path_set(&from, "%s/%s", f->ulid.text, name);
-    path_set(&to, "%.*s/%s", STR_ARG(buf_view(&f->folder)), name);
-    path_set(&tmp, "%.*s" SUFFIX_TMP, STR_ARG(buf_view(&to.text)));
-    bool ok = bucket_get_file(f->bucket, buf_view(&from.text), f->fs, buf_view(&tmp.text), err) &&
-              f->fs->rename(f->fs, buf_view(&tmp.text), buf_view(&to.text), err);
-    path_deinit(&from);
-    path_deinit(&to);
-    path_deinit(&tmp);
-    return ok;
-}
-
-/* An index that an earlier process fetched is still good: blocks never change. */
-static bool fetch_index(struct fetched *f, struct err *err)
-{
-    struct path path = { 0 };
-    bool there = fs_exists(f->fs, path_set(&path, "%.*s/" NAME_INDEX, STR_ARG(buf_view(&f->folder))));
-    path_deinit(&path);
-    return there || fetch_file(f, NAME_INDEX, err);
+    struct str to = PATH("%s/%s", f->folder.p, name), tmp = PATH("%s" SUFFIX_TMP, to.p);
+    return bucket_get_file(f->bucket, PATH("%s/%s", f->ulid.text, name), f->fs, tmp, err) && f->fs->rename(f->fs, tmp, to, err);
 }
 
 struct fetched *fetched_open(struct bucket *b, struct fs *fs, struct str folder, const struct ulid *u, struct err *err)
@@ -151,7 +119,9 @@ struct fetched *fetched_open(struct bucket *b, struct fs *fs, struct str folder,
     f->ulid = *u;
     lock_init(&f->lock);
     buf_printf(&f->folder, "%.*s/%s", STR_ARG(folder), u->text);
-    if (make_chunk_files(f, err) && fetch_index(f, err) && fetch_file(f, NAME_META, err))
+    /* An index that an earlier process fetched is still good: blocks never change. */
+    if (make_chunk_files(f, err) && (fs_exists(fs, PATH("%s/" NAME_INDEX, f->folder.p)) || fetch_file(f, NAME_INDEX, err)) &&
+        fetch_file(f, NAME_META, err))
         f->block = block_open(fs, buf_view(&f->folder), err);
     if (f->block && f->files_count == 0 && f->block->meta.stats.chunks) { /* a bucket that is being copied */
         err_set(err, ERR_CORRUPT, "block %s has no chunk files", u->text);

@@ -20,7 +20,7 @@ struct fetched {
     struct buf folder;
     struct block *block; /* whose chunks ask fetched_need() */
     struct fetched_file *files;
-    size_t files_count;
+    size_t files_count, files_capacity;
     struct lock lock; /* guards what follows. Rank: 45 */
     uint64_t next_page; /* behind the last request, in its file */
     unsigned pages;

@@ -4,11 +4,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-static uint64_t names_hash(struct bucket_block *const *v, size_t n)
+static uint64_t names_hash(const struct block_group *g, const struct bucket_block *one)
 {
-    uint64_t h = n;
-    for (size_t i = 0; i < n; i++)
-        h = str_hash(ulid_str(&v[i]->ulid), h) + (v[i]->marked[MARK_NO_COMPACT] || v[i]->marked[MARK_NO_DOWNSAMPLE]);
+    uint64_t h = one ? 1 : g->n;
+    for (size_t i = 0; i < (one ? 1 : g->n); i++) {
+        const struct bucket_block *b = one ? one : g->v[i];
+        h = str_hash(ulid_str(&b->ulid), h) + (b->marked[MARK_NO_COMPACT] || b->marked[MARK_NO_DOWNSAMPLE]);
+    }
     return h;
 }
 
@@ -28,13 +30,13 @@ static void drop(struct compactor *c, struct aside *a)
     *a = c->aside[--c->aside_count];
 }
 
-bool aside_is(struct compactor *c, struct str what, struct bucket_block *const *v, size_t n)
+bool aside_is(struct compactor *c, const struct block_group *g, const struct bucket_block *b)
 {
-    struct aside *a = find(c, what);
+    struct aside *a = find(c, name_of(g, b));
     if (!a)
         return false;
     a->seen = true;
-    if (a->for_this_round || a->blocks == names_hash(v, n))
+    if (a->for_this_round || a->blocks == names_hash(g, b))
         return true;
     drop(c, a);
     return false;
@@ -52,43 +54,40 @@ static struct aside *put(struct compactor *c, struct str what)
     return a;
 }
 
-void aside_damaged(struct compactor *c, const struct block_group *g, struct str what, struct bucket_block *const *v, size_t n, struct str why)
+static void tell_damage(struct compactor *c, const struct block_group *g, struct str what, const struct err *why)
 {
-    struct aside *a = put(c, what);
     struct buf labels = { 0 };
-    a->for_this_round = false;
-    a->blocks = names_hash(v, n);
     labels_write(&labels, g->labels);
     log_error("critical error detected; set aside until its blocks change, others go on", LOG_STR("group", buf_view(&g->key)),
-              LOG_STR("labels", buf_view(&labels)), LOG_STR("what", what), LOG_STR("err", why));
+              LOG_STR("labels", buf_view(&labels)), LOG_STR("what", what), LOG_ERR(why));
     counter_add(&c->stats.run_failures, 1);
     gauge_set(metric_vec_gauge(c->stats.aside, &what), 1);
     gauge_set(&c->stats.halted, 1);
     buf_deinit(&labels);
 }
 
-static void aside_for_now(struct compactor *c, struct str what, const struct err *err)
+bool job_settle(struct job *j, struct err *err)
 {
-    struct aside *a = put(c, what);
-    a->for_this_round = true;
-    log_error("retriable error", LOG_STR("what", what), LOG_ERR(err));
-    counter_add(&c->stats.retries, 1);
-    if (c->first.code == ERR_NONE)
-        c->first = *err;
-}
-
-bool aside_failure(struct compactor *c, const struct block_group *g, struct str what, struct bucket_block *const *v, size_t n, bool damaged,
-                   const struct err *why, struct err *err)
-{
-    if (why->code == ERR_CANCELLED || atomic_load(&c->stopped)) {
-        *err = *why;
+    struct compactor *c = j->c;
+    const struct str what = name_of(j->group, j->block);
+    if (j->ok)
+        return true;
+    if (j->err.code == ERR_CANCELLED || atomic_load(&c->stopped)) {
+        *err = j->err;
         err->code = ERR_CANCELLED;
         return false;
     }
-    if (damaged)
-        aside_damaged(c, g, what, v, n, err_text(why));
-    else
-        aside_for_now(c, what, why);
+    struct aside *a = put(c, what);
+    a->for_this_round = !j->damaged;
+    a->blocks = names_hash(j->group, j->block);
+    if (j->damaged) {
+        tell_damage(c, j->group, what, &j->err);
+        return true;
+    }
+    log_error("retriable error", LOG_STR("what", what), LOG_ERR(&j->err));
+    counter_add(&c->stats.retries, 1);
+    if (c->first.code == ERR_NONE)
+        c->first = j->err;
     return true;
 }
 

@@ -75,7 +75,7 @@ void backlog_measure(struct compactor *c)
     wall_ms now = c->o.now();
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        const struct block_group *coarser = view_group(c, g->labels, g->resolution_ms == RESOLUTION_RAW ? RESOLUTION_5M : RESOLUTION_1H);
+        const struct block_group *coarser = view_coarser(c, g);
         count_compactions(c, g, &runs, &blocks);
         for (size_t k = 0; k < g->n; k++) {
             downsamples += c->o.downsamples && plan_downsample(g->v[k], coarser, &to_ms);

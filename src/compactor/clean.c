@@ -31,10 +31,7 @@ static size_t resolution_index(int64_t resolution_ms)
 static bool is_awaited(const struct compactor *c, const struct block_group *g, const struct bucket_block *b)
 {
     int64_t to_ms;
-    if (!c->o.downsamples || b->thanos.resolution_ms >= RESOLUTION_1H)
-        return false;
-    int64_t next = b->thanos.resolution_ms == RESOLUTION_RAW ? RESOLUTION_5M : RESOLUTION_1H;
-    return plan_downsample(b, view_group(c, g->labels, next), &to_ms);
+    return c->o.downsamples && plan_downsample(b, view_coarser(c, g), &to_ms);
 }
 
 bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms now)
@@ -61,7 +58,7 @@ bool clean_retention(struct compactor *c, struct err *err)
     wall_ms now = c->o.now();
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        if (aside_is(c, buf_view(&g->key), g->v, g->n)) /* its blocks have not become what coarser copies are made of */
+        if (aside_is(c, g, NULL)) /* its blocks have not become what coarser copies are made of */
             continue;
         for (size_t k = 0; k < g->n; k++)
             if (is_stopped(c, err) || !expire(c, g, g->v[k], now, err))
@@ -83,16 +80,6 @@ static bool is_given_up(const struct bucket_block *b, wall_ms now)
     return b->state == BLOCK_PARTIAL && !b->marked[MARK_DELETION] && now - touched > PARTIAL_AGE_MS;
 }
 
-static int by_name(const void *a, const void *b)
-{
-    return memcmp(a, b, ULID_TEXT);
-}
-
-static bool has_source(const struct bucket_block *b, const struct ulid *u)
-{
-    return bsearch(u, b->meta.sources, b->meta.sources_count, sizeof *u, by_name) != NULL;
-}
-
 /* Whether all that went into the block is in others that are whole; those that are themselves replaced do not count. */
 static bool is_elsewhere(const struct compactor *c, const struct bucket_block *b)
 {
@@ -101,7 +88,7 @@ static bool is_elsewhere(const struct compactor *c, const struct bucket_block *b
         for (size_t k = 0; !found && k < c->all.n; k++) {
             const struct bucket_block *o = c->all.v[k];
             found = o != b && o->state == BLOCK_WHOLE && !(o->marked[MARK_DELETION] && o->replaced) &&
-                    o->thanos.resolution_ms == b->thanos.resolution_ms && has_source(o, &b->meta.sources[i]);
+                    o->thanos.resolution_ms == b->thanos.resolution_ms && block_meta_has_source(&o->meta, &b->meta.sources[i]);
         }
         if (!found)
             return false;

@@ -51,7 +51,7 @@ void compactor_free(struct compactor *c)
 {
     if (!c)
         return;
-    view_deinit(c);
+    block_groups_deinit(&c->groups);
     bucket_blocks_deinit(&c->all);
     aside_deinit(c);
     metric_stats_deinit(compactor_metrics, compactor_metrics_count, &c->stats);
@@ -119,7 +119,7 @@ static bool compact_all(struct compactor *c, struct err *err)
         for (size_t i = 0; i < c->groups.n; i++) {
             const struct block_group *g = &c->groups.v[i];
             const struct job j = job_of(c, g, NULL);
-            if (!aside_is(c, buf_view(&g->key), g->v, g->n))
+            if (!aside_is(c, g, NULL))
                 add_job(&js, &j);
         }
         if (!run_jobs(c, &js, &again, err))
@@ -130,11 +130,10 @@ static bool compact_all(struct compactor *c, struct err *err)
 
 static void add_downsamples(struct compactor *c, const struct block_group *g, struct jobs *js)
 {
-    const struct block_group *coarser = view_group(c, g->labels, g->resolution_ms == RESOLUTION_RAW ? RESOLUTION_5M : RESOLUTION_1H);
+    const struct block_group *coarser = view_coarser(c, g);
     for (size_t i = 0; i < g->n; i++) {
         struct job j = job_of(c, g, g->v[i]);
-        if (!j.block->marked[MARK_DELETION] && plan_downsample(j.block, coarser, &j.to_ms) &&
-            !aside_is(c, ulid_str(&j.block->ulid), &j.block, 1))
+        if (!j.block->marked[MARK_DELETION] && plan_downsample(j.block, coarser, &j.to_ms) && !aside_is(c, g, j.block))
             add_job(js, &j);
     }
 }
@@ -148,7 +147,7 @@ static bool downsample_all(struct compactor *c, int64_t from_ms, struct err *err
         return false;
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        if (g->resolution_ms == from_ms && !aside_is(c, buf_view(&g->key), g->v, g->n))
+        if (g->resolution_ms == from_ms && !aside_is(c, g, NULL))
             add_downsamples(c, g, &js);
     }
     return run_jobs(c, &js, &more, err);

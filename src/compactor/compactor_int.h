@@ -19,8 +19,6 @@ struct compactor {
     atomic_bool stopped;
     struct rng rng;
     struct bucket_blocks all;
-    struct bucket_block **accepted;
-    size_t accepted_count;
     struct block_groups groups; /* of accepted ones, copies left out */
     struct aside *aside;
     size_t aside_count, aside_capacity;
@@ -32,17 +30,14 @@ struct compactor {
 /* Looks at the bucket again; marks copies. */
 MUST_CHECK bool view_refresh(struct compactor *c, struct err *err);
 void view_tell_broken(const struct compactor *c); /* to the log: blocks whose meta.json cannot be read */
-void view_deinit(struct compactor *c);
-const struct block_group *view_group(const struct compactor *c, struct labels labels, int64_t resolution_ms); /* NULL: none */
+const struct block_group *view_coarser(const struct compactor *c, const struct block_group *g); /* of the next resolution; NULL: none */
 
 /* ---- aside.c ---- */
 
-bool aside_is(struct compactor *c, struct str what, struct bucket_block *const *v, size_t n);
-/* Damage, or something that only people can decide: until the blocks change. */
-void aside_damaged(struct compactor *c, const struct block_group *g, struct str what, struct bucket_block *const *v, size_t n, struct str why);
-/* The same after a failure: `damaged` if it speaks of the blocks, else it may work next time. False: ERR_CANCELLED. */
-MUST_CHECK bool aside_failure(struct compactor *c, const struct block_group *g, struct str what, struct bucket_block *const *v, size_t n,
-                              bool damaged, const struct err *why, struct err *err);
+struct job;
+bool aside_is(struct compactor *c, const struct block_group *g, const struct bucket_block *b); /* b NULL: the whole group */
+/* After a failure: until the blocks change if it speaks of them, else for this round. False: ERR_CANCELLED. */
+MUST_CHECK bool job_settle(struct job *j, struct err *err);
 void aside_begin_round(struct compactor *c);
 void aside_end_round(struct compactor *c); /* forgets groups that are no more */
 void aside_deinit(struct compactor *c);
@@ -72,7 +67,6 @@ void step_replace(struct job *j, block_change *change, void *arg, struct str rew
 void step_clear(struct compactor *c);
 
 struct job job_of(struct compactor *c, const struct block_group *g, struct bucket_block *b);
-MUST_CHECK bool job_settle(struct job *j, struct err *err); /* false: ERR_CANCELLED */
 
 /* ---- rewrite.c ---- */
 
@@ -102,6 +96,11 @@ void backlog_deinit(struct backlog *b);
 void backlog_play(struct backlog *b, const struct plan *p);
 
 void backlog_measure(struct compactor *c); /* of the view, into the gauges thanos_compact_todo_* */
+
+static inline struct str name_of(const struct block_group *g, const struct bucket_block *b) /* b NULL: of the group */
+{
+    return b ? ulid_str(&b->ulid) : buf_view(&g->key);
+}
 
 static inline bool is_stopped(struct compactor *c, struct err *err)
 {

@@ -192,19 +192,12 @@ struct plan plan_next(struct bucket_block *const *v, size_t n, const struct plan
 
 /* ---- downsampling ---- */
 
-static int by_name(const void *a, const void *b)
-{
-    return memcmp(a, b, ULID_TEXT);
-}
-
 static bool is_covered(const struct bucket_block *b, const struct block_group *by)
 {
     for (size_t i = 0; i < b->meta.sources_count; i++) {
         bool found = false;
-        for (size_t k = 0; by && !found && k < by->n; k++) {
-            const struct block_meta *m = &by->v[k]->meta;
-            found = m->sources_count && bsearch(&b->meta.sources[i], m->sources, m->sources_count, sizeof *m->sources, by_name);
-        }
+        for (size_t k = 0; by && !found && k < by->n; k++)
+            found = block_meta_has_source(&by->v[k]->meta, &b->meta.sources[i]);
         if (!found)
             return false;
     }

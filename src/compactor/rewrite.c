@@ -14,31 +14,31 @@
 
 /* ---- what was done before ---- */
 
-static void read_request(struct json_reader *r, struct str text, bool *found)
-{
-    struct str key, s;
-    jr_object(r);
-    while (jr_member(r, &key)) {
-        if (str_eq(key, STR("request_id")) && jr_str(r, &s))
-            *found |= str_eq(s, text);
-        else
-            jr_skip(r);
-    }
-}
-
-static void read_rewrite(struct json_reader *r, struct str text, bool *found)
+/* Goes on to the next member of this name. */
+static bool find_member(struct json_reader *r, struct str name)
 {
     struct str key;
-    jr_object(r);
     while (jr_member(r, &key)) {
-        if (!str_eq(key, STR("deletions_applied")) || jr_peek(r) != JR_ARRAY) {
-            jr_skip(r);
-            continue;
-        }
-        jr_array(r);
-        while (jr_element(r))
-            read_request(r, text, found);
+        if (str_eq(key, name))
+            return true;
+        jr_skip(r);
     }
+    return false;
+}
+
+static bool has_request(struct json_reader *r, struct str text)
+{
+    struct str id;
+    bool found = false;
+    if (jr_peek(r) != JR_ARRAY) {
+        jr_skip(r);
+        return false;
+    }
+    jr_array(r);
+    while (jr_element(r) && jr_object(r))
+        while (find_member(r, STR("request_id")))
+            found |= jr_str(r, &id) && str_eq(id, text);
+    return found;
 }
 
 static bool was_applied(struct str rewrites, struct str text)
@@ -46,13 +46,12 @@ static bool was_applied(struct str rewrites, struct str text)
     struct json_reader r;
     struct arena a;
     bool found = false;
-    if (rewrites.n == 0)
-        return false;
     arena_init(&a, ARENA_NO_LIMIT);
     json_reader_init(&r, rewrites, &a);
     jr_array(&r);
-    while (jr_element(&r))
-        read_rewrite(&r, text, &found);
+    while (jr_element(&r) && jr_object(&r))
+        while (find_member(&r, STR("deletions_applied")))
+            found |= has_request(&r, text);
     arena_deinit(&a);
     return found;
 }
@@ -62,8 +61,7 @@ static void put_matchers(struct json_writer *w, const struct matchers *ms)
     jw_array(w);
     for (size_t i = 0; i < ms->n; i++) {
         jw_object(w);
-        jw_key(w, STR("Type"));
-        jw_i64(w, (int64_t)ms->v[i].op);
+        jw_kv_i64(w, STR("Type"), (int64_t)ms->v[i].op);
         jw_kv(w, STR("Name"), ms->v[i].name);
         jw_kv(w, STR("Value"), ms->v[i].value);
         jw_object_end(w);
@@ -120,12 +118,10 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
     struct str old = str_trim(b->thanos.rewrites);
     json_writer_init(&w, &out);
     jw_object(&w);
-    jw_key(&w, STR("sources"));
-    jw_array(&w);
+    jw_key_array(&w, STR("sources"));
     jw_str(&w, ulid_str(&b->ulid));
     jw_array_end(&w);
-    jw_key(&w, STR("deletions_applied"));
-    jw_array(&w);
+    jw_key_array(&w, STR("deletions_applied"));
     for (size_t i = 0; i < d->n; i++) {
         jw_object(&w);
         jw_key(&w, STR("matchers"));
@@ -136,9 +132,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
     jw_array_end(&w);
     jw_object_end(&w);
     struct str inner = old.n > 2 ? str_sub(old, 1, old.n - 2) : STR_EMPTY;
-    struct str all = arena_printf(a, "[%.*s%s%.*s]", STR_ARG(inner), inner.n ? "," : "", STR_ARG(buf_view(&out)));
-    buf_deinit(&out);
-    return all;
+    return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "", arena_str_take(a, &out).p);
 }
 
 /* ---- the block ---- */
@@ -161,42 +155,27 @@ static bool has_series(const struct index_reader *ix, const struct due_rules *d,
 
 static bool look_into_index(struct compactor *c, const struct bucket_block *b, const struct due_rules *d, bool *any, struct err *err)
 {
-    struct path object = { 0 }, local = { 0 };
     struct file_map map = { 0 };
     struct index_reader ix;
     struct err ignored;
-    struct str path = path_set(&local, "%.*s/%s.index", STR_ARG(c->o.dir), b->ulid.text);
+    struct str path = PATH("%.*s/%s.index", STR_ARG(c->o.dir), b->ulid.text);
     bool ok = fs_mkdir_all(c->o.fs, c->o.dir, err) &&
-              bucket_get_file(c->o.bucket, path_set(&object, "%s/" NAME_INDEX, b->ulid.text), c->o.fs, path, err) &&
-              file_map_open(&map, c->o.fs, path, err);
-    if (ok && index_reader_open(&ix, map.map.p, map.map.n, err)) {
+              bucket_get_file(c->o.bucket, PATH("%s/" NAME_INDEX, b->ulid.text), c->o.fs, path, err) &&
+              file_map_open(&map, c->o.fs, path, err) && index_reader_open(&ix, map.map.p, map.map.n, err);
+    if (ok) {
         ok = has_series(&ix, d, any, err);
         index_reader_close(&ix);
-    } else {
-        ok = false;
     }
     file_map_close(&map);
-    if (!c->o.fs->remove(c->o.fs, path, &ignored)) {
-        /* It was not there, or the next one replaces it. */
-    }
-    path_deinit(&object);
-    path_deinit(&local);
+    (void)!c->o.fs->remove(c->o.fs, path, &ignored); /* it was not there, or the next one replaces it */
     return ok;
 }
 
 /* W2: only the note. */
 static bool note(struct compactor *c, struct bucket_block *b, struct str rewrites, struct err *err)
 {
-    struct path object = { 0 };
-    struct buf json = { 0 };
     b->thanos.rewrites = arena_str(&b->texts, rewrites);
-    thanos_meta_write(&b->meta, &b->thanos);
-    block_meta_encode(&b->meta, &json);
-    buf_byte(&json, '\n');
-    bool ok = bucket_put(c->o.bucket, path_set(&object, "%s/" NAME_META, b->ulid.text), buf_view(&json), err);
-    path_deinit(&object);
-    buf_deinit(&json);
-    return ok;
+    return bucket_block_put_meta(c->o.bucket, &b->meta, &b->thanos, err);
 }
 
 static bool drop_series(void *arg, struct block *block, struct err *err)
@@ -229,7 +208,7 @@ static bool rewrite_group(struct compactor *c, const struct block_group *g, stru
         struct arena a;
         if (is_stopped(c, err))
             return false;
-        if (b->marked[MARK_DELETION] || aside_is(c, ulid_str(&b->ulid), &b, 1))
+        if (b->marked[MARK_DELETION] || aside_is(c, g, b))
             continue;
         arena_init(&a, ARENA_NO_LIMIT);
         struct due_rules d = due(&a, c, b);
@@ -249,7 +228,7 @@ bool rewrite_all(struct compactor *c, struct err *err)
         return false;
     for (size_t i = 0; i < c->groups.n; i++) {
         const struct block_group *g = &c->groups.v[i];
-        if (!aside_is(c, buf_view(&g->key), g->v, g->n) && !rewrite_group(c, g, err))
+        if (!aside_is(c, g, NULL) && !rewrite_group(c, g, err))
             return false;
     }
     return true;

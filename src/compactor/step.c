@@ -27,10 +27,10 @@ struct work {
 static bool work_begin(struct work *w, const char *kind, struct err *err)
 {
     struct fs *fs = w->c->o.fs;
-    struct str name = w->job->block ? ulid_str(&w->job->block->ulid) : buf_view(&w->group->key);
+    struct str name = name_of(w->group, w->job->block);
     struct str dir = path_set(&w->dir, "%.*s/%s/%.*s", STR_ARG(w->c->o.dir), kind, STR_ARG(name));
     w->blocks = mem_alloc_array(w->n, sizeof(struct block *));
-    return (!fs_exists(fs, dir) || fs_remove_tree(fs, dir, err)) && fs_mkdir_all(fs, dir, err);
+    return fs_remove_tree(fs, dir, err) && fs_mkdir_all(fs, dir, err);
 }
 
 static void work_end(struct work *w)
@@ -38,9 +38,7 @@ static void work_end(struct work *w)
     struct err ignored;
     for (size_t i = 0; i < w->n; i++)
         block_release(w->blocks[i]);
-    if (!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text), &ignored)) {
-        /* The next step of this group removes it first. */
-    }
+    (void)!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text), &ignored); /* else the next step of this group does */
     mem_free(w->blocks);
     path_deinit(&w->dir);
     path_deinit(&w->path);
@@ -100,14 +98,12 @@ static bool mark_sources(struct work *w, bool only_empty, size_t *count, struct 
     return true;
 }
 
-static void count_compaction(struct work *w, bool vertical)
+static void count_one(struct metric_vec *by_resolution, int64_t resolution_ms)
 {
     struct buf text = { 0 };
-    buf_i64(&text, w->group->resolution_ms);
-    struct str resolution = buf_view(&text);
-    counter_add_shared(metric_vec_counter(w->c->stats.compactions, &resolution), 1);
-    if (vertical)
-        counter_add_shared(metric_vec_counter(w->c->stats.vertical_compactions, &resolution), 1);
+    buf_i64(&text, resolution_ms);
+    const struct str resolution = buf_view(&text);
+    counter_add_shared(metric_vec_counter(by_resolution, &resolution), 1);
     buf_deinit(&text);
 }
 
@@ -132,7 +128,9 @@ static bool compact(struct work *w, bool vertical, struct err *err)
         ok = err_set(err, ERR_CORRUPT, "no sample is left of blocks that should have some");
     }
     if (ok && written) {
-        count_compaction(w, vertical);
+        count_one(c->stats.compactions, w->group->resolution_ms);
+        if (vertical)
+            count_one(c->stats.vertical_compactions, w->group->resolution_ms);
         log_info("compacted blocks", LOG_CSTR("new", u.text), LOG_INT("sources", w->n), LOG_STR("group", buf_view(&w->group->key)),
                  LOG_INT("samples", m.stats.samples), LOG_BOOL("overlapping_blocks", vertical));
     }
@@ -145,11 +143,9 @@ static bool share_a_source(const struct plan *p, struct err *err)
     for (size_t i = 0; i < p->n; i++)
         for (size_t k = 0; k < i; k++)
             for (size_t a = 0; a < p->v[i]->meta.sources_count; a++)
-                for (size_t b = 0; b < p->v[k]->meta.sources_count; b++)
-                    if (ulid_eq(&p->v[i]->meta.sources[a], &p->v[k]->meta.sources[b])) {
-                        return !err_set(err, ERR_CONFLICT, "blocks %s and %s both come from %s", p->v[k]->ulid.text, p->v[i]->ulid.text,
-                                        p->v[i]->meta.sources[a].text);
-                    }
+                if (block_meta_has_source(&p->v[k]->meta, &p->v[i]->meta.sources[a]))
+                    return !err_set(err, ERR_CONFLICT, "blocks %s and %s both come from %s", p->v[k]->ulid.text, p->v[i]->ulid.text,
+                                    p->v[i]->meta.sources[a].text);
     return false;
 }
 
@@ -178,18 +174,12 @@ static bool run_plan(struct work *w, const struct plan *p, struct err *err)
 {
     w->v = p->v;
     w->n = p->n;
-    switch (p->kind) {
-    case PLAN_NOTHING:
+    if (p->kind == PLAN_NOTHING)
         return true;
-    case PLAN_TOO_BIG:
+    if (p->kind == PLAN_TOO_BIG)
         return mark(w->c, &p->v[0]->ulid, MARK_NO_COMPACT, "index-size-exceeding", STR("the index of the compacted block could become too big"), err);
-    case PLAN_OVERLAP:
-        if (w->group->resolution_ms > 0)
-            return exclude_aggregates(w->c, p, err);
-        break;
-    case PLAN_COMPACT:
-        break;
-    }
+    if (p->kind == PLAN_OVERLAP && w->group->resolution_ms > 0)
+        return exclude_aggregates(w->c, p, err);
     counter_add_shared(&w->c->stats.runs_started, 1);
     bool ok = compact(w, p->kind == PLAN_OVERLAP, err);
     work_end(w);
@@ -256,12 +246,8 @@ static bool downsample(struct work *w, int64_t to_ms, struct err *err)
 void step_downsample(struct job *j)
 {
     struct work w = { .job = j, .c = j->c, .group = j->group, .v = &j->block, .n = 1 };
-    struct buf text = { 0 };
-    buf_i64(&text, j->to_ms);
-    struct str resolution = buf_view(&text);
     j->ok = downsample(&w, j->to_ms, &j->err);
-    counter_add_shared(metric_vec_counter(j->ok ? j->c->stats.downsamples : j->c->stats.downsample_failures, &resolution), 1);
-    buf_deinit(&text);
+    count_one(j->ok ? j->c->stats.downsamples : j->c->stats.downsample_failures, j->to_ms);
 }
 
 /* ---- replacing ---- */
@@ -292,14 +278,12 @@ void step_replace(struct job *j, block_change *change, void *arg, struct str rew
 void step_clear(struct compactor *c)
 {
     static const char *const kinds[] = { "compact", "downsample", "rewrite" };
-    struct path dir = { 0 };
     struct err err;
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
-        struct str path = path_set(&dir, "%.*s/%s", STR_ARG(c->o.dir), kinds[i]);
-        if (fs_exists(c->o.fs, path) && !fs_remove_tree(c->o.fs, path, &err))
+        struct str path = PATH("%.*s/%s", STR_ARG(c->o.dir), kinds[i]);
+        if (!fs_remove_tree(c->o.fs, path, &err))
             log_warn("what an earlier round left cannot be removed", LOG_STR("dir", path), LOG_ERR(&err));
     }
-    path_deinit(&dir);
 }
 
 struct job job_of(struct compactor *c, const struct block_group *g, struct bucket_block *b)
@@ -307,13 +291,4 @@ struct job job_of(struct compactor *c, const struct block_group *g, struct bucke
     struct job j = { .c = c, .group = g, .block = b };
     rng_seed(&j.rng, rng_u64(&c->rng));
     return j;
-}
-
-bool job_settle(struct job *j, struct err *err)
-{
-    if (j->ok)
-        return true;
-    struct str what = j->block ? ulid_str(&j->block->ulid) : buf_view(&j->group->key);
-    return j->block ? aside_failure(j->c, j->group, what, &j->block, 1, j->damaged, &j->err, err)
-                    : aside_failure(j->c, j->group, what, j->group->v, j->group->n, j->damaged, &j->err, err);
 }

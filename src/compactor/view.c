@@ -4,14 +4,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-void view_deinit(struct compactor *c)
-{
-    block_groups_deinit(&c->groups);
-    mem_free(c->accepted);
-    c->accepted = NULL;
-    c->accepted_count = 0;
-}
-
 /* Blocks that were marked lately are looked at, so that no gap is compacted over while a successor is on its way; but not empty ones, which
  * have none. */
 static bool is_seen(const struct block_filter *f, const struct bucket_block *b, wall_ms now)
@@ -24,10 +16,13 @@ static void choose(struct compactor *c)
     struct block_filter f = c->o.filter;
     wall_ms now = c->o.now();
     f.deletion_delay_s = c->o.delete_delay_ms / 2000;
-    c->accepted = mem_alloc_array(c->all.n, sizeof *c->accepted);
+    struct bucket_block **seen = mem_alloc_array(c->all.n, sizeof *seen);
+    size_t n = 0;
     for (size_t i = 0; i < c->all.n; i++)
         if (is_seen(&f, c->all.v[i], now))
-            c->accepted[c->accepted_count++] = c->all.v[i];
+            seen[n++] = c->all.v[i];
+    block_groups_build(&c->groups, seen, n, &c->o.replica_labels);
+    mem_free(seen);
 }
 
 /* A block whose sources are all in another one is what a compaction left that was killed before it had marked its sources. */
@@ -62,14 +57,13 @@ void view_tell_broken(const struct compactor *c)
 
 bool view_refresh(struct compactor *c, struct err *err)
 {
-    view_deinit(c);
+    block_groups_deinit(&c->groups);
     counter_add(&c->stats.syncs, 1);
     if (!bucket_blocks_sync(&c->all, c->o.bucket, c->o.parallel, c->o.parallel_arg, err)) {
         counter_add(&c->stats.sync_failures, 1);
         return err_wrap(err, "sync");
     }
     choose(c);
-    block_groups_build(&c->groups, c->accepted, c->accepted_count, &c->o.replica_labels);
     for (size_t i = 0; i < c->groups.n; i++)
         if (!drop_copies(c, &c->groups.v[i], err))
             return err_wrap(err, "garbage");
@@ -77,7 +71,7 @@ bool view_refresh(struct compactor *c, struct err *err)
     return true;
 }
 
-const struct block_group *view_group(const struct compactor *c, struct labels labels, int64_t resolution_ms)
+const struct block_group *view_coarser(const struct compactor *c, const struct block_group *g)
 {
-    return block_groups_find(&c->groups, labels, resolution_ms);
+    return block_groups_find(&c->groups, g->labels, g->resolution_ms == RESOLUTION_RAW ? RESOLUTION_5M : RESOLUTION_1H);
 }

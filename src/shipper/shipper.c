@@ -40,7 +40,8 @@ static const struct metric_desc descs[] = {
 
 struct shipper {
     struct shipper_options o;
-    struct buf dir, file, source;
+    struct arena texts;
+    struct str file;
     struct lock lock; /* guards done. Rank: 20 */
     struct done_list done;
     struct buf written; /* the file's text */
@@ -50,15 +51,9 @@ struct shipper {
 
 /* ---- what is done with ---- */
 
-static int by_name(const void *x, const void *y)
-{
-    return memcmp(((const struct done *)x)->ulid.text, ((const struct done *)y)->ulid.text, ULID_TEXT);
-}
-
 static const struct done *find(const struct done_list *l, const struct ulid *u)
 {
-    const struct done key = { .ulid = *u };
-    return l->n ? bsearch(&key, l->v, l->n, sizeof *l->v, by_name) : NULL;
+    return l->n ? bsearch(u, l->v, l->n, sizeof *l->v, ulid_cmp) : NULL;
 }
 
 static void add(struct done_list *l, struct done d)
@@ -70,7 +65,7 @@ static void add(struct done_list *l, struct done d)
 static void sort(struct done_list *l)
 {
     if (l->n)
-        qsort(l->v, l->n, sizeof *l->v, by_name);
+        qsort(l->v, l->n, sizeof *l->v, ulid_cmp);
 }
 
 static void done_with(struct shipper *s, struct done d)
@@ -146,7 +141,7 @@ static void load(struct shipper *s)
 {
     struct err err = { 0 };
     struct done_list found = { 0 };
-    if (fs_read_file(s->o.fs, buf_view(&s->file), FILE_BYTES_MAX, &s->written, &err) && read_uploaded(buf_view(&s->written), &found, &err)) {
+    if (fs_read_file(s->o.fs, s->file, FILE_BYTES_MAX, &s->written, &err) && read_uploaded(buf_view(&s->written), &found, &err)) {
         s->done = found;
         sort(&s->done);
         return;
@@ -154,7 +149,7 @@ static void load(struct shipper *s)
     mem_free(found.v);
     buf_reset(&s->written);
     if (err.code != ERR_NOT_FOUND)
-        log_warn("The list of shipped blocks cannot be read; the bucket is asked for each", LOG_STR("file", buf_view(&s->file)), LOG_ERR(&err));
+        log_warn("The list of shipped blocks cannot be read; the bucket is asked for each", LOG_STR("file", s->file), LOG_ERR(&err));
 }
 
 /* In the order of the blocks here. */
@@ -169,7 +164,7 @@ static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct
             buf_printf(&text, "%s\n\t\t\"%s\"", written++ ? "," : "", v[i].ulid.text);
     }
     buf_c(&text, written ? "\n\t]\n}\n" : "]\n}\n");
-    bool ok = str_eq(buf_view(&text), buf_view(&s->written)) || fs_replace_file(s->o.fs, buf_view(&s->file), buf_view(&text), err);
+    bool ok = str_eq(buf_view(&text), buf_view(&s->written)) || fs_replace_file(s->o.fs, s->file, buf_view(&text), err);
     if (ok) {
         buf_reset(&s->written);
         buf_str(&s->written, buf_view(&text));
@@ -185,53 +180,30 @@ struct local {
     size_t n, capacity;
 };
 
-static int by_time(const void *x, const void *y)
-{
-    const struct block_meta *a = x, *b = y;
-    if (a->mint != b->mint)
-        return a->mint < b->mint ? -1 : 1;
-    return memcmp(a->ulid.text, b->ulid.text, ULID_TEXT);
-}
-
 static bool is_gone(struct shipper *s, const struct ulid *u)
 {
-    struct path p = { 0 };
-    bool gone = !fs_exists(s->o.fs, path_set(&p, "%.*s/%s/" NAME_META, STR_ARG(buf_view(&s->dir)), u->text));
-    path_deinit(&p);
-    return gone;
+    return !fs_exists(s->o.fs, PATH("%.*s/%s/" NAME_META, STR_ARG(s->o.dir), u->text));
 }
 
-/* False: a block that is there cannot be read; the others are in the list all the same. */
-static bool list_local(struct shipper *s, struct local *l, struct err *err)
+/* Sets *err if a block that is there cannot be read; the others are in the list all the same. */
+static void list_local(struct shipper *s, struct local *l, struct err *err)
 {
     struct buf names = { 0 };
-    struct path dir = { 0 };
     struct str rest, name;
     struct ulid u;
-    struct err own = { 0 };
-    if (!s->o.fs->list(s->o.fs, buf_view(&s->dir), &names, err)) {
-        buf_deinit(&names);
-        return false;
-    }
-    for (rest = buf_view(&names); names_next(&rest, &name);) {
-        struct block_meta m;
+    bool listed = s->o.fs->list(s->o.fs, s->o.dir, &names, err);
+    for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
         if (!ulid_parse(name, &u))
             continue;
-        if (!block_meta_read(s->o.fs, path_set(&dir, "%.*s/%.*s", STR_ARG(buf_view(&s->dir)), STR_ARG(name)), &m, &own)) {
-            if (is_gone(s, &u))
-                own = (struct err){ 0 };
-            continue;
-        }
         MEM_RESERVE(l->v, l->capacity, l->n + 1);
-        l->v[l->n++] = m;
+        if (block_meta_read(s->o.fs, PATH("%.*s/%s", STR_ARG(s->o.dir), u.text), &l->v[l->n], err))
+            l->n++;
+        else if (is_gone(s, &u))
+            *err = (struct err){ 0 };
     }
     if (l->n)
-        qsort(l->v, l->n, sizeof *l->v, by_time);
-    if (own.code != ERR_NONE)
-        *err = own;
-    path_deinit(&dir);
+        qsort(l->v, l->n, sizeof *l->v, block_meta_cmp);
     buf_deinit(&names);
-    return own.code == ERR_NONE;
 }
 
 /* Blocks that are gone are forgotten. */
@@ -256,14 +228,6 @@ static void forget(struct shipper *s, const struct local *l)
 /* How a block that others may have become stands to the bucket. */
 enum standing { STANDS_APART, STANDS_THERE, STANDS_ACROSS };
 
-static bool has_source(const struct bucket_block *b, const struct ulid *u)
-{
-    for (size_t i = 0; i < b->meta.sources_count; i++)
-        if (ulid_eq(&b->meta.sources[i], u))
-            return true;
-    return false;
-}
-
 static bool is_like(const struct bucket_block *b, struct labels external)
 {
     return b->state == BLOCK_WHOLE && b->thanos.resolution_ms == RESOLUTION_RAW && labels_eq(b->thanos.labels, external);
@@ -277,7 +241,7 @@ static enum standing stand(const struct bucket_blocks *there, const struct block
         across |= is_like(there->v[i], external) && there->v[i]->meta.mint < m->maxt && m->mint < there->v[i]->meta.maxt;
     for (size_t k = 0; k < m->sources_count; k++)
         for (size_t i = 0; i < there->n; i++)
-            if (there->v[i]->state == BLOCK_WHOLE && has_source(there->v[i], &m->sources[k])) { /* also deduplicated, or downsampled */
+            if (there->v[i]->state == BLOCK_WHOLE && block_meta_has_source(&there->v[i]->meta, &m->sources[k])) { /* also deduplicated, or downsampled */
                 found++;
                 break;
             }
@@ -288,13 +252,11 @@ enum verdict { SHIP, NEVER, STUCK, ALREADY_THERE };
 
 static bool judge(struct shipper *s, const struct block_meta *m, struct labels external, enum verdict *v, struct err *err)
 {
-    struct path name = { 0 };
     bool there = false, made_of_others = m->level > 1 || m->parents_count > 0;
     *v = NEVER;
     if (m->stats.samples == 0 || (m->level > 1 && !s->o.compacted))
         return true;
-    bool ok = bucket_exists(s->o.bucket, path_set(&name, "%s/" NAME_META, m->ulid.text), &there, err);
-    path_deinit(&name);
+    bool ok = bucket_exists(s->o.bucket, PATH("%s/" NAME_META, m->ulid.text), &there, err);
     *v = there ? ALREADY_THERE : SHIP;
     if (!ok || there || !made_of_others || s->o.go_on)
         return ok;
@@ -310,27 +272,20 @@ static bool judge(struct shipper *s, const struct block_meta *m, struct labels e
 
 /* ---- going ---- */
 
-static bool link_file(struct shipper *s, struct str from, struct str to, const char *name, struct err *err)
+static bool link_file(struct fs *fs, struct str from, struct str to, const char *name, struct err *err)
 {
-    struct path a = { 0 }, b = { 0 };
-    bool ok = s->o.fs->link(s->o.fs, path_set(&a, "%.*s/%s", STR_ARG(from), name), path_set(&b, "%.*s/%s", STR_ARG(to), name), err);
-    path_deinit(&a);
-    path_deinit(&b);
-    return ok;
+    return fs->link(fs, PATH("%s/%s", from.p, name), PATH("%s/%s", to.p, name), err);
 }
 
-static bool link_block(struct shipper *s, struct str from, struct str to, struct err *err)
+static bool link_block(struct fs *fs, struct str from, struct str to, struct err *err)
 {
-    struct path p = { 0 };
     struct buf names = { 0 };
     struct str rest, name;
-    struct fs *fs = s->o.fs;
-    bool ok = fs_remove_tree(fs, to, err) && fs_mkdir_all(fs, path_set(&p, "%.*s/" NAME_CHUNKS, STR_ARG(to)), err) &&
-              fs->list(fs, path_set(&p, "%.*s/" NAME_CHUNKS, STR_ARG(from)), &names, err);
+    bool ok = fs_remove_tree(fs, to, err) && fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(to)), err) &&
+              fs->list(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(from)), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
-        ok = link_file(s, from, to, path_set(&p, NAME_CHUNKS "/%.*s", STR_ARG(name)).p, err);
-    ok = ok && link_file(s, from, to, NAME_INDEX, err) && link_file(s, from, to, NAME_META, err);
-    path_deinit(&p);
+        ok = link_file(fs, from, to, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)).p, err);
+    ok = ok && link_file(fs, from, to, NAME_INDEX, err) && link_file(fs, from, to, NAME_META, err);
     buf_deinit(&names);
     return ok;
 }
@@ -339,38 +294,31 @@ static bool link_block(struct shipper *s, struct str from, struct str to, struct
 static struct labels join_labels(struct arena *a, struct labels own, struct labels external)
 {
     struct label *v = arena_alloc_array(a, own.n + external.n, sizeof *v);
-    size_t n = 0;
-    for (size_t i = 0; i < external.n; i++)
-        v[n++] = external.v[i];
-    for (size_t i = 0; i < own.n; i++)
-        if (!labels_has(external, own.v[i].name))
-            v[n++] = own.v[i];
-    return labels_normalize(v, n);
+    for (size_t i = 0; i < own.n + external.n; i++)
+        v[i] = i < own.n ? own.v[i] : external.v[i - own.n];
+    return labels_normalize(v, own.n + external.n);
 }
 
 static bool upload(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now, struct err *err)
 {
-    struct path here = { 0 }, stage = { 0 };
     struct arena a;
     struct thanos_meta t;
     struct err ignored;
     bool present;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct str from = path_set(&here, "%.*s/%s", STR_ARG(buf_view(&s->dir)), m->ulid.text);
-    struct str to = path_set(&stage, "%.*s/" STAGE "/%s", STR_ARG(buf_view(&s->dir)), m->ulid.text);
+    struct str from = PATH("%.*s/%s", STR_ARG(s->o.dir), m->ulid.text);
+    struct str to = PATH("%.*s/" STAGE "/%s", STR_ARG(s->o.dir), m->ulid.text);
     bool ok = thanos_meta_read(m, &a, &t, &present, err);
     if (ok) {
         t.labels = join_labels(&a, t.labels, external);
-        t.source = buf_view(&s->source);
+        t.source = s->o.source;
         /* Where there are no hard links the block goes from where it is. */
-        bool linked = s->o.staged && link_block(s, from, to, &ignored);
+        bool linked = s->o.staged && link_block(s->o.fs, from, to, &ignored);
         ok = bucket_block_upload(s->o.bucket, s->o.fs, linked ? to : from, &t, s->o.hashes, now, err);
     }
     if (s->o.staged && !fs_remove_tree(s->o.fs, to, &ignored))
         log_warn("What was staged for the upload cannot be removed", LOG_STR("dir", to), LOG_ERR(&ignored));
     arena_deinit(&a);
-    path_deinit(&here);
-    path_deinit(&stage);
     return ok;
 }
 
@@ -409,7 +357,7 @@ bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool 
     struct err first = { 0 }, own = { 0 };
     *more = false;
     counter_add(&s->stats.rounds, 1);
-    (void)!list_local(s, &l, &first);
+    list_local(s, &l, &first);
     forget(s, &l);
     count_waiting(s, &l);
     for (size_t i = 0; i < l.n && !*more; i++) {
@@ -441,9 +389,10 @@ struct shipper *shipper_new(const struct shipper_options *o)
     struct shipper *s = MEM_NEW(struct shipper);
     s->o = *o;
     lock_init(&s->lock);
-    buf_str(&s->dir, o->dir);
-    buf_str(&s->source, o->source);
-    buf_printf(&s->file, "%.*s/%.*s", STR_ARG(o->dir), STR_ARG(o->file_name.n ? o->file_name : STR(FILE_NAME)));
+    arena_init(&s->texts, ARENA_NO_LIMIT);
+    s->o.dir = arena_str(&s->texts, o->dir);
+    s->o.source = arena_str(&s->texts, o->source);
+    s->file = arena_printf(&s->texts, "%.*s/%.*s", STR_ARG(o->dir), STR_ARG(o->file_name.n ? o->file_name : STR(FILE_NAME)));
     if (o->registry)
         metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
     load(s);
@@ -457,9 +406,7 @@ void shipper_free(struct shipper *s)
     mem_free(s->done.v);
     bucket_blocks_deinit(&s->there);
     lock_deinit(&s->lock);
-    buf_deinit(&s->dir);
-    buf_deinit(&s->file);
-    buf_deinit(&s->source);
+    arena_deinit(&s->texts);
     buf_deinit(&s->written);
     mem_free(s);
 }
