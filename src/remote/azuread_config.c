@@ -32,16 +32,12 @@ static const struct bind azuread_fields[] = {
 
 static bool need(struct str value, const char *who, const char *key, struct err *err)
 {
-    if (value.n == 0)
-        return err_set(err, ERR_INVALID, "must provide an Azure %s %s in the Azure AD config", who, key);
-    return true;
+    return value.n || err_set(err, ERR_INVALID, "must provide an Azure %s %s in the Azure AD config", who, key);
 }
 
 static bool check_uuid(struct str value, const char *who, const char *key, struct err *err)
 {
-    if (!uuid_valid(value))
-        return err_set(err, ERR_INVALID, "the provided Azure %s %s is invalid", who, key);
-    return true;
+    return uuid_valid(value) || err_set(err, ERR_INVALID, "the provided Azure %s %s is invalid", who, key);
 }
 
 static bool check_identity(struct azuread_config *c, struct err *err)
@@ -92,11 +88,8 @@ static bool azuread_check(struct binding *b, void *object, struct err *err)
                        "Azure SDK in the Azure AD config");
     if (ways > 1)
         return err_set(err, ERR_INVALID, "cannot provide multiple authentication methods in the Azure AD config");
-    if (!check_identity(c, err))
-        return false;
-    if (!scope_is_valid(c->scope))
-        return err_set(err, ERR_INVALID, "the provided scope contains invalid characters");
-    return true;
+    return check_identity(c, err) &&
+           (scope_is_valid(c->scope) || err_set(err, ERR_INVALID, "the provided scope contains invalid characters"));
 }
 
 const struct bind_type azuread_config_bind =

@@ -63,16 +63,12 @@ static void write_record(struct buf *out, const struct election *e)
 
 static void forget_old(struct ha_tracker *t, wall_ms now)
 {
-    struct election *e, *old;
-    do {
-        old = NULL;
-        for (size_t i = 0; !old && (e = map_next(&t->clusters, &i)) != NULL;)
-            old = now - e->seen > FORGET_MS ? e : NULL;
-        if (old) {
-            map_remove(&t->clusters, buf_view(&old->cluster));
-            election_free(old);
+    struct election *e;
+    for (size_t i = 0; (e = map_next(&t->clusters, &i)) != NULL;)
+        if (now - e->seen > FORGET_MS) {
+            election_free(map_remove(&t->clusters, buf_view(&e->cluster)));
+            i = 0; /* a walk does not survive that */
         }
-    } while (old);
 }
 
 /* NULL: there are too many. */
@@ -167,20 +163,10 @@ bool ha_tracker_merge(struct ha_tracker *t, struct str bytes, wall_ms now, struc
     struct str record;
     bool failed = false;
     while (pb_delimited(&bytes, &record, &failed)) {
-        struct str cluster = STR_EMPTY, replica = STR_EMPTY;
-        int64_t since = 0, seen = 0;
-        struct pb_reader pb;
-        struct pb_field f;
-        pb_reader_init(&pb, record);
-        while (pb_next(&pb, &f)) {
-            cluster = f.number == 1 ? f.bytes : cluster;
-            replica = f.number == 2 ? f.bytes : replica;
-            since = f.number == 3 ? pb_i64(&f) : since;
-            seen = f.number == 4 ? pb_i64(&f) : seen;
-        }
-        if (pb.failed)
+        struct pb_field f[5];
+        if (!pb_last_fields(record, f, ARRAY_LEN(f)))
             return err_set(err, ERR_CORRUPT, "an election of the HA tracker is damaged");
-        merge_one(t, cluster, replica, since, seen, now);
+        merge_one(t, f[1].bytes, f[2].bytes, pb_i64(&f[3]), pb_i64(&f[4]), now);
     }
     return !failed || err_set(err, ERR_CORRUPT, "elections of the HA tracker are cut");
 }

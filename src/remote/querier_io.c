@@ -32,10 +32,7 @@ struct asking {
 static void answered(void *arg, const struct http_result *r)
 {
     struct asking *q = arg;
-    q->type = STR_EMPTY;
-    for (size_t i = 0; i < r->headers_count; i++)
-        if (str_eq_nocase(r->headers[i].name, STR("Content-Type")))
-            q->type = arena_str(q->arena, r->headers[i].value);
+    q->type = arena_str(q->arena, http_header_get(r->headers, r->headers_count, STR("Content-Type")));
     q->ok = r->arrived && r->status / 100 == 2;
     if (!r->arrived)
         q->err = r->err;

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "block/file.h"
 #include "crypto/hash.h"
 #include "io/fs_posix.h"
 #include "io/tls.h"
@@ -177,23 +178,18 @@ static void take_predecessor(struct remote_sender *s, struct entry *e, enum like
 /* Files of entries that are gone: one that comes back begins anew, as a new one does. */
 static void forget_others(struct remote_sender *s, const struct entry *entries, size_t n)
 {
-    struct buf names = { 0 }, path = { 0 };
+    struct buf names = { 0 };
     struct err ignored;
     struct str rest, name;
-    if (!s->o.fs->list(s->o.fs, s->o.dir, &names, &ignored))
-        buf_reset(&names);
-    rest = buf_view(&names);
-    while (rest.n && str_split(&rest, '\0', &name) && name.n) {
+    bool listed = s->o.fs->list(s->o.fs, s->o.dir, &names, &ignored);
+    for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
         bool used = false;
         for (size_t i = 0; i < n; i++)
             used = used || str_contains(buf_view(&entries[i].path), str_sub(name, 0, 2 * MD5_BYTES));
-        buf_reset(&path);
-        buf_printf(&path, "%.*s/%.*s", STR_ARG(s->o.dir), STR_ARG(name));
-        if (!used && !s->o.fs->remove(s->o.fs, buf_view(&path), &ignored))
+        if (!used && !s->o.fs->remove(s->o.fs, PATH("%.*s/%.*s", STR_ARG(s->o.dir), STR_ARG(name)), &ignored))
             log_warn("A file of remote write cannot be removed", LOG_ERR(&ignored));
     }
     buf_deinit(&names);
-    buf_deinit(&path);
 }
 
 void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n, struct labels external,

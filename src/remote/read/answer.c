@@ -87,31 +87,20 @@ static bool read_messages(const struct answer_series *s, int64_t mint, int64_t m
 
 /* ---- chunks ---- */
 
-static bool read_chunk(struct str message, struct encoded_chunk *c)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    *c = (struct encoded_chunk){ .bytes = STR_EMPTY };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        c->mint = f.number == 1 ? pb_i64(&f) : c->mint;
-        c->maxt = f.number == 2 ? pb_i64(&f) : c->maxt;
-        c->encoding = f.number == 3 ? (uint8_t)f.value : c->encoding;
-        c->bytes = f.number == 4 ? f.bytes : c->bytes;
-    }
-    return !pb.failed;
-}
-
-static bool each_chunk(const struct answer_series *s, chunk_visit *visit, void *arg, struct err *err)
+static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
 {
     for (; s; s = s->more) {
-        struct encoded_chunk c;
         struct pb_reader pb;
-        struct pb_field f;
+        struct pb_field f[5];
+        struct str message;
         pb_reader_init(&pb, s->message);
-        while (pb_next(&pb, &f))
-            if (f.number == 2 && f.type == PB_LEN && (!read_chunk(f.bytes, &c) ? !damaged(err) : !visit(arg, &c, err)))
+        while (pb_next_bytes(&pb, 2, &message)) {
+            if (!pb_last_fields(message, f, ARRAY_LEN(f)))
+                return damaged(err);
+            const struct encoded_chunk c = { pb_i64(&f[1]), pb_i64(&f[2]), (uint8_t)f[3].value, f[4].bytes };
+            if (c.maxt >= mint && c.mint <= maxt && !visit(arg, &c, err))
                 return false;
+        }
         if (pb.failed)
             return damaged(err);
     }
@@ -127,8 +116,6 @@ static bool decode(void *arg, const struct encoded_chunk *c, struct err *err)
 {
     const struct decoding *d = arg;
     size_t n = d->out->n, hn = d->out->hn;
-    if (c->maxt < d->mint || c->mint > d->maxt)
-        return true;
     if (!chunk_decode(c->encoding, c->bytes, d->mint, d->maxt, d->out, err))
         return false;
     columns_join_runs(d->out, 0, 0, n, hn); /* others may send chunks that overlap */
@@ -142,7 +129,7 @@ static bool series_read_all(struct series *base, int64_t mint, int64_t maxt, str
     struct decoding d = { mint, maxt, out->n + out->hn ? &own : out };
     if (!s->chunks)
         return read_messages(s, mint, maxt, out, err);
-    bool ok = each_chunk(s, decode, &d, err);
+    bool ok = each_chunk(s, mint, maxt, decode, &d, err);
     for (size_t i = 0; ok && i < own.n; i++)
         columns_push(out, own.t[i], own.v[i]);
     for (size_t i = 0; ok && i < own.hn; i++) {
@@ -175,23 +162,10 @@ static bool chunks_of_messages(const struct answer_series *s, int64_t mint, int6
     return ok;
 }
 
-struct passing {
-    int64_t mint, maxt;
-    chunk_visit *visit;
-    void *arg;
-};
-
-static bool pass(void *arg, const struct encoded_chunk *c, struct err *err)
-{
-    const struct passing *p = arg;
-    return c->maxt < p->mint || c->mint > p->maxt || p->visit(p->arg, c, err);
-}
-
 static bool series_chunks_all(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
 {
     const struct answer_series *s = container_of(base, struct answer_series, base);
-    struct passing p = { mint, maxt, visit, arg };
-    return s->chunks ? each_chunk(s, pass, &p, err) : chunks_of_messages(s, mint, maxt, visit, arg, err);
+    return s->chunks ? each_chunk(s, mint, maxt, visit, arg, err) : chunks_of_messages(s, mint, maxt, visit, arg, err);
 }
 
 static const struct series_ops ops = { .read = series_read_all, .chunks = series_chunks_all };
@@ -208,25 +182,16 @@ static bool is_added(const struct read_ask *q, struct str name)
 
 static bool read_labels(struct arena *a, struct str message, const struct read_ask *q, struct labels *out)
 {
-    struct pb_reader pb, label;
-    struct pb_field f;
-    size_t count = 0, n = 0;
+    struct pb_reader pb;
+    struct pb_field f[3];
+    struct str label;
+    struct label *v = arena_alloc_array(a, pb_count(message, 1), sizeof *v);
+    size_t n = 0;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        count += f.number == 1;
-    struct label *v = arena_alloc_array(a, count, sizeof *v);
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        struct label l = { STR_EMPTY, STR_EMPTY };
-        if (f.number != 1 || f.type != PB_LEN)
-            continue;
-        pb_reader_init(&label, f.bytes);
-        while (pb_next(&label, &f)) {
-            l.name = f.number == 1 ? f.bytes : l.name;
-            l.value = f.number == 2 ? f.bytes : l.value;
-        }
-        if (!is_added(q, l.name))
-            v[n++] = l;
+    while (pb_next_bytes(&pb, 1, &label)) {
+        pb_last_fields(label, f, ARRAY_LEN(f));
+        if (!is_added(q, f[1].bytes))
+            v[n++] = (struct label){ f[1].bytes, f[2].bytes };
     }
     *out = labels_copy(a, labels_normalize(v, n)); /* they outlive the message */
     return !pb.failed;
@@ -269,36 +234,25 @@ struct list {
     struct answer_series *frame; /* the last of the last series */
 };
 
-static bool add(struct arena *a, struct list *l, struct str message, bool chunks, const struct read_ask *q)
+/* Those of a QueryResult or, with `chunks`, of a ChunkedReadResponse. */
+static bool add_series(struct arena *a, struct list *l, struct str result, bool chunks, const struct read_ask *q, struct err *err)
 {
-    struct answer_series *s = ARENA_NEW(a, struct answer_series);
-    *s = (struct answer_series){ .base = { .ops = &ops }, .message = message, .chunks = chunks };
-    if (!read_labels(a, message, q, &s->base.labels))
-        return false;
-    struct answer_series *last = l->n ? container_of(l->v[l->n - 1], struct answer_series, base) : NULL;
-    if (chunks && last && labels_eq(last->base.labels, s->base.labels)) {
-        l->frame->more = s;
+    struct pb_reader pb;
+    struct str message;
+    pb_reader_init(&pb, result);
+    while (pb_next_bytes(&pb, 1, &message)) {
+        struct answer_series *s = ARENA_NEW(a, struct answer_series);
+        *s = (struct answer_series){ .base = { .ops = &ops }, .message = message, .chunks = chunks };
+        if (!read_labels(a, message, q, &s->base.labels))
+            return damaged(err);
+        ARENA_RESERVE(a, l->v, l->capacity, l->n + 1);
+        if (chunks && l->frame && labels_eq(l->frame->base.labels, s->base.labels))
+            l->frame->more = s;
+        else
+            l->v[l->n++] = &s->base;
         l->frame = s;
-        return true;
     }
-    MEM_RESERVE(l->v, l->capacity, l->n + 1);
-    l->v[l->n++] = &s->base;
-    l->frame = s;
-    return true;
-}
-
-static bool end_list(struct arena *a, struct list *l, bool ok, struct series_set **out, struct err *err)
-{
-    if (ok) {
-        struct series **v = arena_alloc_array(a, l->n, sizeof(struct series *));
-        if (l->n)
-            memcpy(v, l->v, l->n * sizeof *v);
-        *out = finish(a, v, l->n);
-    }
-    mem_free(l->v);
-    if (!ok && err->code == ERR_NONE)
-        (void)damaged(err);
-    return ok;
+    return !pb.failed || damaged(err);
 }
 
 /* Now, while a failure is that of one entry: later it would be the query's. */
@@ -317,20 +271,18 @@ static bool check_samples(const struct list *l, struct err *err)
 bool read_answer_samples(struct arena *a, struct str body, const struct read_ask *q, struct series_set **out, struct err *err)
 {
     struct list l = { 0 };
-    struct pb_reader pb, result;
-    struct pb_field f;
-    bool ok = pb_count(body, 1) > 0 || err_set(err, ERR_INVALID, "the response has no result");
+    struct pb_reader pb;
+    struct str result;
+    if (pb_count(body, 1) == 0)
+        return err_set(err, ERR_INVALID, "the response has no result");
     pb_reader_init(&pb, body);
-    while (ok && pb_next(&pb, &f)) {
-        if (f.number != 1 || f.type != PB_LEN)
-            continue;
-        pb_reader_init(&result, f.bytes);
-        while (ok && pb_next(&result, &f))
-            if (f.number == 1 && f.type == PB_LEN)
-                ok = add(a, &l, f.bytes, false, q);
-        ok = ok && !result.failed;
-    }
-    return end_list(a, &l, ok && !pb.failed && check_samples(&l, err), out, err);
+    while (pb_next_bytes(&pb, 1, &result))
+        if (!add_series(a, &l, result, false, q, err))
+            return false;
+    if (pb.failed ? !damaged(err) : !check_samples(&l, err))
+        return false;
+    *out = finish(a, l.v, l.n);
+    return true;
 }
 
 /* The next frame's message off *body. */
@@ -354,16 +306,10 @@ bool read_answer_frames(struct arena *a, struct str body, const struct read_ask 
                         struct err *err)
 {
     struct list l = { 0 };
-    struct pb_reader pb;
-    struct pb_field f;
     struct str message;
-    bool ok = true;
-    while (ok && body.n && (ok = take_frame(&body, frame_bytes_max, &message, err))) {
-        pb_reader_init(&pb, message);
-        while (ok && pb_next(&pb, &f))
-            if (f.number == 1 && f.type == PB_LEN)
-                ok = add(a, &l, f.bytes, true, q);
-        ok = ok && !pb.failed;
-    }
-    return end_list(a, &l, ok, out, err);
+    while (body.n)
+        if (!take_frame(&body, frame_bytes_max, &message, err) || !add_series(a, &l, message, true, q, err))
+            return false;
+    *out = finish(a, l.v, l.n);
+    return true;
 }

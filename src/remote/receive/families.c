@@ -72,17 +72,14 @@ void keep_families(struct arena *a, struct str message, struct storage *st, wall
     struct querier *q = NULL;
     struct appender *ap = NULL;
     struct pb_reader pb;
-    struct pb_field f;
+    struct str family;
     pb_reader_init(&pb, message);
-    for (size_t n = 0; n < FAMILIES_MAX && pb_next(&pb, &f);) {
-        if (f.number != 3 || f.type != PB_LEN)
-            continue;
-        n++;
+    for (size_t n = 0; n < FAMILIES_MAX && pb_next_bytes(&pb, 3, &family); n++) {
         if (!ap && !storage_appender(st, NULL, &ap, &ignored))
             return;
         if (!q && !storage_querier(st, a, now - MEMBER_AGE_MS, now + FUTURE_MS, &q, &ignored))
             break;
-        keep_family(q, ap, f.bytes);
+        keep_family(q, ap, family);
     }
     if (q)
         querier_close(q);

@@ -127,16 +127,12 @@ static int by_name(const void *a, const void *b)
 static bool read_attributes(struct taking *t, struct str message, uint32_t number, struct label **v, size_t *n)
 {
     struct pb_reader pb;
-    struct pb_field f;
+    struct str one;
     size_t count = 0;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number != number || f.type != PB_LEN)
-            continue;
-        if (f.bytes.n > REMOTE_LABEL_BYTES_MAX)
-            return in_batch_problem(&t->in, 400, "attribute too large: %zu bytes, the limit is %zu", f.bytes.n, REMOTE_LABEL_BYTES_MAX);
-        count++;
-    }
+    for (; pb_next_bytes(&pb, number, &one); count++)
+        if (one.n > REMOTE_LABEL_BYTES_MAX)
+            return in_batch_problem(&t->in, 400, "attribute too large: %zu bytes, the limit is %zu", one.n, REMOTE_LABEL_BYTES_MAX);
     if (pb.failed)
         return damaged(t);
     if (count > LABEL_SET_MAX)
@@ -146,9 +142,8 @@ static bool read_attributes(struct taking *t, struct str message, uint32_t numbe
     *v = arena_alloc_array(t->arena, count, sizeof **v);
     *n = 0;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.number == number && f.type == PB_LEN)
-            (*v)[(*n)++] = attribute_of(t, f.bytes);
+    while (pb_next_bytes(&pb, number, &one))
+        (*v)[(*n)++] = attribute_of(t, one);
     return true;
 }
 
@@ -165,9 +160,7 @@ static bool label_name(struct taking *t, struct str name, struct str *out)
     struct buf b = { 0 };
     struct err err = { 0 };
     bool ok = otlp_label_name(&b, t->c, name, &err);
-    if (ok)
-        *out = arena_str(t->arena, buf_view(&b));
-    buf_deinit(&b);
+    *out = arena_str_take(t->arena, &b);
     return ok || wrong(t, &err);
 }
 
@@ -202,10 +195,14 @@ static bool is_name(struct taking *t, struct str attribute_name)
 }
 
 /* What job and instance are made of. */
+static bool names_service(struct str name)
+{
+    return str_eq(name, STR("service.namespace")) || str_eq(name, STR("service.name")) || str_eq(name, STR("service.instance.id"));
+}
+
 static bool is_identity(struct taking *t, struct str name)
 {
-    return !t->c->keep_identifying_resource_attributes &&
-           (str_eq(name, STR("service.namespace")) || str_eq(name, STR("service.name")) || str_eq(name, STR("service.instance.id")));
+    return !t->c->keep_identifying_resource_attributes && names_service(name);
 }
 
 /* What all series of the resource have. */
@@ -232,16 +229,14 @@ static bool ready(struct taking *t, struct label_set *s, struct labels *out)
     return series_labels_valid(*out) || in_batch_problem(&t->in, 400, "invalid metric name or labels");
 }
 
-/* One series of a family tells what it means. */
-static void describe(struct taking *t, series_ref ref)
+/* What follows a sample. One series of a family tells what it means. */
+static bool appended(struct taking *t, enum append_status status, series_ref ref, struct labels series, const struct exemplar *v, size_t n)
 {
+    if (status != APPEND_OK)
+        return refused(t, status, series);
     if (!t->described)
         append_metadata(t->in.appender, ref, &t->metadata);
     t->described = true;
-}
-
-static bool append_exemplars(struct taking *t, series_ref ref, struct labels series, const struct exemplar *v, size_t n)
-{
     for (size_t i = 0; i < n; i++) {
         if (!in_batch_spend_exemplar(&t->in, series))
             return false;
@@ -257,10 +252,7 @@ static bool append(struct taking *t, struct label_set *s, const struct point *p,
     if (!ready(t, s, &ls))
         return false;
     enum append_status status = in_batch_sample(&t->in, &ref, &ls, p->start, p->t, p->no_value ? stale_nan() : v);
-    if (status != APPEND_OK)
-        return refused(t, status, ls);
-    describe(t, ref);
-    return append_exemplars(t, ref, ls, exemplars, n);
+    return appended(t, status, ref, ls, exemplars, n);
 }
 
 static bool append_native(struct taking *t, const struct point *p, struct int_histogram *h, const struct exemplar *exemplars, size_t n)
@@ -274,10 +266,7 @@ static bool append_native(struct taking *t, const struct point *p, struct int_hi
     if (!ready(t, &t->all, &ls))
         return false;
     enum append_status status = in_batch_histogram(&t->in, &ref, &ls, &m);
-    if (status != APPEND_OK)
-        return refused(t, status, ls);
-    describe(t, ref);
-    return append_exemplars(t, ref, ls, exemplars, n);
+    return appended(t, status, ref, ls, exemplars, n);
 }
 
 /* The series of a point whose name has an ending, and perhaps a label more. */
@@ -346,18 +335,15 @@ static bool read_exemplars(struct taking *t, const struct point *p, struct exemp
 {
     const uint32_t number = kinds[t->kind].exemplars;
     struct pb_reader pb;
-    struct pb_field f;
-    size_t count = 0;
-    *n = 0;
+    struct str one;
+    size_t capacity = *n = 0;
+    *out = ARENA_NEW(t->arena, struct exemplar);
     pb_reader_init(&pb, p->message);
-    while (number && pb_next(&pb, &f))
-        count += f.number == number && f.type == PB_LEN;
-    count = count < EXEMPLARS_MAX ? count : EXEMPLARS_MAX;
-    *out = arena_alloc_array(t->arena, count, sizeof **out);
-    pb_reader_init(&pb, p->message);
-    while (*n < count && pb_next(&pb, &f))
-        if (f.number == number && f.type == PB_LEN && !read_exemplar(t, f.bytes, &(*out)[(*n)++]))
+    while (number && *n < EXEMPLARS_MAX && pb_next_bytes(&pb, number, &one)) {
+        ARENA_RESERVE(t->arena, *out, capacity, *n + 1);
+        if (!read_exemplar(t, one, &(*out)[(*n)++]))
             return false;
+    }
     return true;
 }
 
@@ -501,22 +487,16 @@ static bool take_exponential(struct taking *t, const struct point *p)
 
 static bool take_summary(struct taking *t, const struct point *p)
 {
-    struct pb_reader pb, inner;
-    struct pb_field f;
+    struct pb_reader pb;
+    struct pb_field f[3];
+    struct str one;
     if (!append(t, variant(t, "_sum", STR_EMPTY, STR_EMPTY), p, p->sum, NULL, 0) ||
         !append(t, variant(t, "_count", STR_EMPTY, STR_EMPTY), p, (double)p->count, NULL, 0))
         return false;
     pb_reader_init(&pb, p->message);
-    while (pb_next(&pb, &f)) {
-        double quantile = 0, value = 0;
-        if (f.number != 6 || f.type != PB_LEN)
-            continue;
-        pb_reader_init(&inner, f.bytes);
-        while (pb_next(&inner, &f)) {
-            quantile = f.number == 1 ? pb_f64(&f) : quantile;
-            value = f.number == 2 ? pb_f64(&f) : value;
-        }
-        if (!append(t, variant(t, "", STR("quantile"), number_text(t, quantile)), p, value, NULL, 0))
+    while (pb_next_bytes(&pb, 6, &one)) {
+        pb_last_fields(one, f, ARRAY_LEN(f));
+        if (!append(t, variant(t, "", STR("quantile"), number_text(t, pb_f64(&f[1]))), p, pb_f64(&f[2]), NULL, 0))
             return false;
     }
     return true;
@@ -584,15 +564,13 @@ static bool take_point(struct taking *t, struct str message)
 static bool take_points(struct taking *t, struct str data)
 {
     struct pb_reader pb;
-    struct pb_field f;
+    struct str point;
     pb_reader_init(&pb, data);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 1 || f.type != PB_LEN)
-            continue;
+    while (pb_next_bytes(&pb, 1, &point)) {
         struct arena *kept = t->arena; /* what a point needs goes with it */
         arena_reset(&t->in.scratch);
         t->arena = &t->in.scratch;
-        bool ok = take_point(t, f.bytes);
+        bool ok = take_point(t, point);
         t->arena = kept;
         if (!ok)
             return false;
@@ -667,16 +645,12 @@ static bool take_metric(struct taking *t, struct str message)
 
 static bool take_scope_labels(struct taking *t, struct str scope, struct str schema)
 {
-    struct str name = STR_EMPTY, version = STR_EMPTY, made;
+    struct pb_field f[3];
+    struct str made;
     struct label *v;
     size_t n;
-    struct pb_reader pb;
-    struct pb_field f;
-    pb_reader_init(&pb, scope);
-    while (pb_next(&pb, &f)) {
-        name = f.number == 1 ? f.bytes : name;
-        version = f.number == 2 ? f.bytes : version;
-    }
+    pb_last_fields(scope, f, ARRAY_LEN(f));
+    const struct str name = f[1].bytes, version = f[2].bytes;
     t->scope.n = 0;
     t->has_scope = t->c->promote_scope_metadata && name.n;
     if (!t->has_scope)
@@ -696,21 +670,16 @@ static bool take_scope_labels(struct taking *t, struct str scope, struct str sch
 
 static bool take_scope(struct taking *t, struct str message)
 {
-    struct str scope = STR_EMPTY, schema = STR_EMPTY;
     struct pb_reader pb;
-    struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        scope = f.number == 1 ? f.bytes : scope;
-        schema = f.number == 3 ? f.bytes : schema;
-    }
-    if (pb.failed)
+    struct pb_field f[4];
+    struct str metric;
+    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
         return damaged(t);
-    if (!take_scope_labels(t, scope, schema))
+    if (!take_scope_labels(t, f[1].bytes, f[3].bytes))
         return false;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.number == 2 && f.type == PB_LEN && !take_metric(t, f.bytes))
+    while (pb_next_bytes(&pb, 2, &metric))
+        if (!take_metric(t, metric))
             return false;
     return true;
 }
@@ -754,10 +723,7 @@ static bool append_info(struct taking *t, struct labels ls, uint64_t hash, int64
     if (map64_put(&t->infos, hash ^ ((uint64_t)at * 0x9e3779b97f4a7c15u), t))
         return true;
     enum append_status status = in_batch_sample(&t->in, &ref, &ls, 0, at, 1);
-    if (status != APPEND_OK)
-        return refused(t, status, ls);
-    describe(t, ref);
-    return true;
+    return appended(t, status, ref, ls, NULL, 0);
 }
 
 /* target_info has what is not in job and instance, from the first to the last point, so often that a query always finds it. */
@@ -765,8 +731,7 @@ static bool add_target_info(struct taking *t, struct label *v, size_t n)
 {
     size_t more = n;
     for (size_t i = 0; i < n; i++)
-        more -= str_eq(v[i].name, STR("service.namespace")) || str_eq(v[i].name, STR("service.name")) ||
-                str_eq(v[i].name, STR("service.instance.id"));
+        more -= names_service(v[i].name);
     if (more == 0)
         return true;
     struct labels ls;
@@ -792,23 +757,20 @@ static bool add_target_info(struct taking *t, struct label *v, size_t n)
 
 static bool take_resource(struct taking *t, struct str message)
 {
-    struct str resource = STR_EMPTY;
+    struct str scope;
     struct label *v;
     size_t n;
     struct pb_reader pb;
-    struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        resource = f.number == 1 ? f.bytes : resource;
-    if (pb.failed)
+    struct pb_field f[2];
+    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
         return damaged(t);
     t->first_ns = UINT64_MAX;
     t->last_ns = 0;
-    if (!read_attributes(t, resource, 1, &v, &n) || !take_resource_labels(t, v, n))
+    if (!read_attributes(t, f[1].bytes, 1, &v, &n) || !take_resource_labels(t, v, n))
         return false;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.number == 2 && f.type == PB_LEN && !take_scope(t, f.bytes))
+    while (pb_next_bytes(&pb, 2, &scope))
+        if (!take_scope(t, scope))
             return false;
     return t->first_ns == UINT64_MAX || add_target_info(t, v, n);
 }
@@ -819,15 +781,15 @@ void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, stru
     struct taking t = { .s = s, .c = s->config, .arena = a };
     struct label_set *sets[] = { &t.promoted, &t.scope, &t.all, &t.one };
     struct pb_reader pb;
-    struct pb_field f;
+    struct str resource;
     if (!in_batch_begin(&t.in, receiver_options_of(r), now, false, a, out))
         return;
     for (size_t i = 0; i < ARRAY_LEN(sets); i++)
         sets[i]->v = arena_alloc_array(a, LABEL_SET_MAX, sizeof(struct label));
     pb_reader_init(&pb, message);
     bool whole = true;
-    while (whole && pb_next(&pb, &f))
-        whole = f.number != 1 || f.type != PB_LEN || take_resource(&t, f.bytes);
+    while (whole && pb_next_bytes(&pb, 1, &resource))
+        whole = take_resource(&t, resource);
     t.in.partial = pb.failed ? damaged(&t) : whole;
     in_batch_end(&t.in, a, out);
     map64_deinit(&t.infos);

@@ -43,20 +43,14 @@ static void write_map(struct json_writer *w, struct str list, int depth)
 {
     struct entry *v = NULL;
     size_t n = 0, capacity = 0;
-    struct pb_reader pb, inner;
-    struct pb_field f;
+    struct pb_reader pb;
+    struct pb_field f[3];
+    struct str pair;
     pb_reader_init(&pb, list);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 1 || f.type != PB_LEN)
-            continue;
+    while (pb_next_bytes(&pb, 1, &pair)) {
+        pb_last_fields(pair, f, ARRAY_LEN(f));
         MEM_RESERVE(v, capacity, n + 1);
-        v[n] = (struct entry){ STR_EMPTY, STR_EMPTY };
-        pb_reader_init(&inner, f.bytes);
-        while (pb_next(&inner, &f)) {
-            v[n].key = f.number == 1 ? f.bytes : v[n].key;
-            v[n].value = f.number == 2 ? f.bytes : v[n].value;
-        }
-        n++;
+        v[n++] = (struct entry){ f[1].bytes, f[2].bytes };
     }
     if (n)
         qsort(v, n, sizeof *v, by_key);
@@ -74,12 +68,10 @@ static void write_map(struct json_writer *w, struct str list, int depth)
 static void write_list(struct json_writer *w, struct str list, int depth)
 {
     struct pb_reader pb;
-    struct pb_field f;
     pb_reader_init(&pb, list);
     jw_array(w);
-    while (pb_next(&pb, &f))
-        if (f.number == 1 && f.type == PB_LEN)
-            write_json(w, f.bytes, depth + 1);
+    for (struct str item; pb_next_bytes(&pb, 1, &item);)
+        write_json(w, item, depth + 1);
     jw_array_end(w);
 }
 

@@ -639,10 +639,8 @@ static void count_all(struct request *q, struct str message, struct write_answer
     struct pb_reader pb, one;
     struct pb_field f;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number != series || f.type != PB_LEN)
-            continue;
-        pb_reader_init(&one, f.bytes);
+    for (struct str bytes; pb_next_bytes(&pb, series, &bytes);) {
+        pb_reader_init(&one, bytes);
         while (pb_next(&one, &f)) {
             if (f.number < 2 || f.number > 4 || f.type != PB_LEN)
                 continue;
@@ -689,13 +687,13 @@ static struct str label_of(const struct request *q, const struct in_series *s, s
 {
     struct str packed = s->labels;
     struct pb_reader pb;
-    struct pb_field f;
+    struct str label;
     struct label l;
     uint64_t key, value;
     bool failed = false;
     pb_reader_init(&pb, s->labels);
-    while (q->version == WRITE_V1 && pb_next(&pb, &f))
-        if (f.number == 1 && f.type == PB_LEN && read_label_v1(f.bytes, &l) && str_eq(l.name, name))
+    while (q->version == WRITE_V1 && pb_next_bytes(&pb, 1, &label))
+        if (read_label_v1(label, &l) && str_eq(l.name, name))
             return l.value;
     while (q->version == WRITE_V2 && pb_packed_varint(&packed, &key, &failed) && pb_packed_varint(&packed, &value, &failed))
         if (key < q->symbols_count && value < q->symbols_count && str_eq(q->symbols[key], name))
@@ -705,11 +703,8 @@ static struct str label_of(const struct request *q, const struct in_series *s, s
 
 static bool next_series(struct request *q, struct pb_reader *pb, struct in_series *s)
 {
-    struct pb_field f;
-    while (pb_next(pb, &f))
-        if (f.number == (q->version == WRITE_V1 ? 1 : 5) && f.type == PB_LEN)
-            return split(q, f.bytes, s);
-    return false;
+    struct str message;
+    return pb_next_bytes(pb, q->version == WRITE_V1 ? 1 : 5, &message) && split(q, message, s);
 }
 
 /* A sender gives its external labels to all series. Those of targets never begin with two underscores. */
