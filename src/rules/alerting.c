@@ -24,13 +24,18 @@ struct rule_alert *alerting_find(const struct rule *r, uint64_t key)
     return map64_get(&r->active.by_key, key);
 }
 
+static struct rule_alert pending(uint64_t key, struct labels labels, struct labels annotations)
+{
+    return (struct rule_alert){ .state = RULE_PENDING, .labels = labels, .annotations = labels_dup(annotations),
+                                .fired_at = RULE_NEVER, .resolved_at = RULE_NEVER, .keep_firing_since = RULE_NEVER,
+                                .last_sent_at = RULE_NEVER, .valid_until = RULE_NEVER, .key = key };
+}
+
 struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels, struct labels annotations)
 {
     struct active_alerts *set = &r->active;
     struct rule_alert *a = MEM_NEW(struct rule_alert);
-    *a = (struct rule_alert){ .state = RULE_PENDING, .labels = labels_dup(labels), .annotations = labels_dup(annotations),
-                              .fired_at = RULE_NEVER, .resolved_at = RULE_NEVER, .keep_firing_since = RULE_NEVER,
-                              .last_sent_at = RULE_NEVER, .valid_until = RULE_NEVER, .key = key };
+    *a = pending(key, labels_dup(labels), annotations);
     MEM_RESERVE(set->v, set->capacity, set->n + 1);
     set->v[set->n++] = a;
     map64_put(&set->by_key, key, a);
@@ -111,12 +116,9 @@ static void take_candidate(struct rule *r, const struct candidate *c, rule_time 
         a = alerting_add(r, c->key, c->labels, c->annotations);
         a->active_at = now;
     } else if (a->state == RULE_INACTIVE) {
-        struct labels labels = a->labels;
         labels_free(a->annotations);
-        *a = (struct rule_alert){ .state = RULE_PENDING, .labels = labels, .annotations = labels_dup(c->annotations),
-                                  .active_at = now, .fired_at = RULE_NEVER, .resolved_at = RULE_NEVER,
-                                  .keep_firing_since = RULE_NEVER, .last_sent_at = RULE_NEVER, .valid_until = RULE_NEVER,
-                                  .key = c->key };
+        *a = pending(c->key, a->labels, c->annotations);
+        a->active_at = now;
     } else if (!labels_eq(a->annotations, c->annotations)) {
         labels_free(a->annotations);
         a->annotations = labels_dup(c->annotations);
@@ -184,12 +186,6 @@ static size_t step_all(struct rule *r, rule_time now)
 
 /* ---- telling ---- */
 
-static struct wire_time wire_of(rule_time t)
-{
-    int64_t s = t / RULE_NS_PER_SECOND - (t % RULE_NS_PER_SECOND < 0);
-    return (struct wire_time){ s, (int32_t)(t - s * RULE_NS_PER_SECOND) };
-}
-
 static bool needs_telling(const struct rule_alert *a, rule_time now, int64_t resend_ns)
 {
     if (a->state == RULE_PENDING)
@@ -230,8 +226,8 @@ static void tell(struct rule_eval *e)
         a->last_sent_at = now;
         a->valid_until = now + 4 * longer_ms * RULE_NS_PER_MS; /* two evaluations or deliveries may fail */
         specs[n++] = (struct alert_spec){ .labels = a->labels, .annotations = a->annotations, .generator_url = url,
-                                          .starts_at = wire_of(a->fired_at),
-                                          .ends_at = wire_of(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at) };
+                                          .starts_at = rule_time_to_wire(a->fired_at),
+                                          .ends_at = rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at) };
     }
     lock_give(&e->group->lock);
     if (n)
@@ -249,7 +245,7 @@ static void write_alert(struct rule_eval *e, struct rule_writer *w, const struct
     struct labels parts[] = { e->rule->spec.labels, a->labels, { alerts, ARRAY_LEN(alerts) } };
     writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), 1, NULL); /* alerts differ, and so do their series */
     parts[2] = (struct labels){ &since, 1 };
-    writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), (double)wire_of(a->active_at).s, NULL);
+    writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), (double)rule_time_to_wire(a->active_at).s, NULL);
 }
 
 static bool write_alerts(struct rule_eval *e, struct err *err)

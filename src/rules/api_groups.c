@@ -209,19 +209,11 @@ struct record {
 
 static bool read_record(struct str bytes, struct record *r)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    *r = (struct record){ 0 };
-    pb_reader_init(&pb, bytes);
-    while (pb_next(&pb, &f)) {
-        r->space = f.number == 1 ? f.bytes : r->space;
-        r->name = f.number == 2 ? f.bytes : r->name;
-        r->at = f.number == 3 ? pb_i64(&f) : r->at;
-        r->text = f.number == 4 ? f.bytes : r->text;
-        r->is_line = f.number == 5 ? pb_bool(&f) : r->is_line;
-        r->hash = f.number == 6 ? pb_u64(&f) : r->hash;
-    }
-    return !pb.failed;
+    struct pb_field f[7];
+    bool whole = pb_last_fields(bytes, f, ARRAY_LEN(f));
+    *r = (struct record){ .space = f[1].bytes, .name = f[2].bytes, .at = pb_i64(&f[3]), .text = f[4].bytes, .is_line = pb_bool(&f[5]),
+                          .hash = pb_u64(&f[6]) };
+    return whole;
 }
 
 static void merge(struct api_groups *g, const struct record *r, wall_ms now)
@@ -257,10 +249,7 @@ bool api_groups_hear(struct api_groups *g, struct str bytes, wall_ms now, struct
     struct record r;
     bool failed = false, whole = true, has_listing = false, has_summary = false;
     uint64_t theirs = 0;
-    while (whole && pb_delimited(&bytes, &one, &failed)) {
-        whole = read_record(one, &r);
-        if (!whole)
-            break;
+    while (pb_delimited(&bytes, &one, &failed) && (whole = read_record(one, &r))) {
         has_listing = has_listing || r.is_line;
         if (r.is_line)
             note_line(g, &r);

@@ -14,14 +14,6 @@
 
 /* ---- making ---- */
 
-static struct labels copy_pairs(struct arena *a, struct labels ls)
-{
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
-    for (size_t i = 0; i < ls.n; i++)
-        v[i] = (struct label){ arena_str(a, ls.v[i].name), arena_str(a, ls.v[i].value) };
-    return (struct labels){ v, ls.n };
-}
-
 /* Errors and templates show places in the canonical text, so that is what is parsed in the end. */
 static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigned features, struct err *err)
 {
@@ -41,8 +33,8 @@ static bool rule_init(struct rule *r, struct rule_group *g, const struct rule_sp
     struct arena *a = &g->arena;
     r->spec = *s;
     r->spec.name = arena_str(a, s->name);
-    r->spec.labels = copy_pairs(a, s->labels);
-    r->spec.annotations = copy_pairs(a, s->annotations);
+    r->spec.labels = labels_copy(a, s->labels);
+    r->spec.annotations = labels_copy(a, s->annotations);
     r->health = "unknown";
     r->evaluated_at = RULE_NEVER;
     r->restored = !g->spec.restores;
@@ -140,7 +132,6 @@ bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_
 {
     const struct rule_world *w = e->world;
     struct promql_run run = w->query;
-    struct err cause = { 0 };
     run.storage = w->storage;
     run.start_ms = run.end_ms = at_ms;
     run.step_ms = 0;
@@ -149,16 +140,12 @@ bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_
         e->begun = w->query_begins(w->arg, promql_text(expr));
     if (w->ask) {
         const struct rule_question q = { promql_text(expr), at_ms, e->group->spec.partial };
-        bool answered = w->ask(w->ask_arg, &e->arena, &q, out, &cause);
-        rule_report(e, NULL, answered ? NULL : &cause, NULL);
-        if (!answered)
-            *err = cause;
+        bool answered = w->ask(w->ask_arg, &e->arena, &q, out, err);
+        rule_report(e, NULL, answered ? NULL : err, NULL);
         return answered;
     }
-    bool ok = promql_run(expr, &run, result, &cause);
-    rule_report(e, NULL, ok ? NULL : &cause, ok ? &(*result)->stats : NULL);
-    if (!ok)
-        *err = cause;
+    bool ok = promql_run(expr, &run, result, err);
+    rule_report(e, NULL, ok ? NULL : err, ok ? &(*result)->stats : NULL);
     return ok && elements_of(e, *result, out, err);
 }
 
@@ -166,16 +153,12 @@ bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_
 
 struct labels rule_labels(struct rule_eval *e, const struct labels *parts, size_t parts_count)
 {
-    size_t n = 0, most = 0;
-    for (size_t i = 0; i < parts_count; i++)
-        most += parts[i].n;
-    if (most > e->labels_capacity) {
-        e->labels_capacity = mem_grow(e->labels_capacity, most);
-        e->labels = arena_alloc_array(&e->arena, e->labels_capacity, sizeof *e->labels);
-    }
-    for (size_t i = 0; i < parts_count; i++)
+    size_t n = 0;
+    for (size_t i = 0; i < parts_count; i++) {
+        ARENA_RESERVE(&e->arena, e->labels, e->labels_capacity, n + parts[i].n);
         for (size_t k = 0; k < parts[i].n; k++)
             e->labels[n++] = parts[i].v[k];
+    }
     return labels_normalize(e->labels, n);
 }
 
@@ -196,7 +179,7 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
         const struct labels parts[] = { found->v[i].labels, r->spec.labels, { &name, 1 } };
         if (writer_add(&w, rule_labels(e, parts, ARRAY_LEN(parts)), found->v[i].v, found->v[i].h))
             continue;
-        writer_drop(&w);
+        append_rollback(w.appender);
         return err_set(err, ERR_INVALID, "vector contains metrics with the same labelset after applying rule labels");
     }
     return writer_end(&w, err);
@@ -339,19 +322,11 @@ void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const
 
 /* ---- reloads ---- */
 
-static bool pairs_eq(struct labels a, struct labels b)
-{
-    bool same = a.n == b.n;
-    for (size_t i = 0; same && i < a.n; i++)
-        same = str_eq(a.v[i].name, b.v[i].name) && str_eq(a.v[i].value, b.v[i].value);
-    return same;
-}
-
 static bool rule_eq(const struct rule *a, const struct rule *b)
 {
     return a->spec.is_alert == b->spec.is_alert && str_eq(a->spec.name, b->spec.name) && str_eq(a->query, b->query) &&
            a->spec.for_ms == b->spec.for_ms && a->spec.keep_firing_ms == b->spec.keep_firing_ms &&
-           pairs_eq(a->spec.labels, b->spec.labels) && pairs_eq(a->spec.annotations, b->spec.annotations);
+           labels_eq(a->spec.labels, b->spec.labels) && labels_eq(a->spec.annotations, b->spec.annotations);
 }
 
 bool rule_group_eq(const struct rule_group *a, const struct rule_group *b)
@@ -369,7 +344,7 @@ static struct rule *predecessor(const struct rule_group *from, const bool *taken
 {
     for (size_t i = 0; i < from->spec.rules_count; i++) {
         struct rule *old = &from->rules[i];
-        if (!taken[i] && str_eq(old->spec.name, r->spec.name) && pairs_eq(old->spec.labels, r->spec.labels))
+        if (!taken[i] && str_eq(old->spec.name, r->spec.name) && labels_eq(old->spec.labels, r->spec.labels))
             return old;
     }
     return NULL;

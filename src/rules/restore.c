@@ -41,30 +41,30 @@ static void add_state(struct rule_eval *e, struct stored_states *out, struct lab
 }
 
 /* ALERTS_FOR_STATE with the rule's own labels, as far as they are no templates. */
-static bool matchers_of(struct rule_eval *e, struct matchers *out, struct err *err)
+static struct matchers matchers_of(struct rule_eval *e)
 {
     const struct rule_spec *s = &e->rule->spec;
-    *out = (struct matchers){ .v = arena_alloc_array(&e->arena, s->labels.n + 2, sizeof *out->v) };
-    bool ok = matcher_init(&out->v[out->n++], MATCH_EQ, STR("__name__"), STR("ALERTS_FOR_STATE"), err) &&
-              matcher_init(&out->v[out->n++], MATCH_EQ, STR("alertname"), s->name, err);
-    for (size_t i = 0; ok && i < s->labels.n; i++) {
+    struct matchers ms = { .v = arena_alloc_array(&e->arena, s->labels.n + 2, sizeof *ms.v) };
+    ms.v[ms.n++] = (struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = STR("ALERTS_FOR_STATE") };
+    ms.v[ms.n++] = (struct matcher){ .op = MATCH_EQ, .name = STR("alertname"), .value = s->name };
+    for (size_t i = 0; i < s->labels.n; i++) {
         struct label l = s->labels.v[i];
         if (l.value.n && !str_contains(l.value, STR("{{")) && !str_eq(l.name, STR("alertname")))
-            ok = matcher_init(&out->v[out->n++], MATCH_EQ, l.name, l.value, err);
+            ms.v[ms.n++] = (struct matcher){ .op = MATCH_EQ, .name = l.name, .value = l.value };
     }
-    return ok;
+    return ms;
 }
 
 static bool read_states(struct rule_eval *e, struct stored_states *out, struct err *err)
 {
     const struct rule_world *w = e->world;
     int64_t now_ms = e->turn->now / RULE_NS_PER_MS, since_ms = now_ms - w->outage_tolerance_ms;
-    struct matchers ms;
+    const struct matchers ms = matchers_of(e);
     struct querier *q;
     struct series_set *set;
     struct series *s;
     struct columns c = { 0 };
-    if (!matchers_of(e, &ms, err) || !storage_querier(w->storage, &e->arena, since_ms, now_ms, &q, err))
+    if (!storage_querier(w->storage, &e->arena, since_ms, now_ms, &q, err))
         return false;
     bool ok = querier_select(q, &ms, NULL, &set, err);
     while (ok && (ok = series_set_next(set, &s, err)) && s) {
@@ -75,7 +75,6 @@ static bool read_states(struct rule_eval *e, struct stored_states *out, struct e
     }
     columns_deinit(&c);
     querier_close(q);
-    matchers_deinit(&ms);
     return ok;
 }
 
@@ -84,16 +83,14 @@ static void ask_replicas(struct rule_eval *e, struct stored_states *out)
 {
     const struct rule_world *w = e->world;
     const double now_s = (double)(e->turn->now / RULE_NS_PER_SECOND);
-    struct matchers ms;
+    const struct matchers ms = matchers_of(e);
     struct buf text = { 0 };
     struct rule_elements found = { 0 };
     struct err ignored;
-    if (matchers_of(e, &ms, &ignored)) {
-        matchers_write(&text, &ms);
-        const struct rule_question q = { buf_view(&text), e->turn->now / RULE_NS_PER_MS, true };
-        if (!w->ask(w->ask_arg, &e->arena, &q, &found, &ignored))
-            found.n = 0;
-    }
+    matchers_write(&text, &ms);
+    const struct rule_question q = { buf_view(&text), e->turn->now / RULE_NS_PER_MS, true };
+    if (!w->ask(w->ask_arg, &e->arena, &q, &found, &ignored))
+        found.n = 0;
     for (size_t i = 0; i < found.n; i++) {
         const struct rule_element *x = &found.v[i];
         struct label *own = arena_alloc_array(&e->arena, x->labels.n, sizeof *own);
@@ -104,7 +101,6 @@ static void ask_replicas(struct rule_eval *e, struct stored_states *out)
         if (x->v > 0 && x->v <= now_s)
             add_state(e, out, (struct labels){ own, n }, x->v, e->turn->now);
     }
-    matchers_deinit(&ms);
     buf_deinit(&text);
 }
 
@@ -164,10 +160,10 @@ static bool look_here(struct rule_eval *e, rule_time down, struct look_back *out
 }
 
 /* function(expression[length:step]) */
-static bool ask_over(struct rule_eval *e, rule_time down, const struct look_back *l, const char *function, const char *end, struct rule_elements *out, struct err *err)
+static bool ask_over(struct rule_eval *e, rule_time down, const struct look_back *l, const char *function, struct rule_elements *out, struct err *err)
 {
     struct buf text = { 0 };
-    buf_printf(&text, "%s-(%.*s)%s[", function, STR_ARG(e->rule->query), end);
+    buf_printf(&text, "%s-(%.*s))[", function, STR_ARG(e->rule->query));
     duration_write(&text, l->length_ms);
     buf_byte(&text, ':');
     duration_write(&text, l->step_ms);
@@ -184,7 +180,7 @@ static bool look_there(struct rule_eval *e, rule_time down, struct look_back *ou
     struct rule_elements values, times;
     if (promql_expr_type(e->rule->expr) != PROMQL_VECTOR) /* is always found */
         return true;
-    if (!ask_over(e, down, out, "last_over_time((", ")", &values, err) || !ask_over(e, down, out, "max_over_time(timestamp(", ")", &times, err))
+    if (!ask_over(e, down, out, "last_over_time((", &values, err) || !ask_over(e, down, out, "max_over_time(timestamp(", &times, err))
         return false;
     out->v = arena_alloc_array(&e->arena, values.n, sizeof *out->v);
     for (size_t i = 0; i < values.n; i++)

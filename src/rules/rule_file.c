@@ -1,5 +1,6 @@
 /* Two passes, as upstream's: the shape of the file (the binder), then each rule on its own. The first stops the second. */
 #include "rules/rule_file.h"
+#include "rules/rules_int.h"
 
 #include "base/map.h"
 #include "base/utf8.h"
@@ -158,10 +159,6 @@ static void check_recording(struct check *c)
                     arena_printf(a, "braces present in the recording rule name; should it be in expr?: %.*s",
                                  STR_ARG(record->s)));
 }
-
-/* Alerts see these; so do the columns of errors. */
-#define TEMPLATE_VARIABLES \
-    "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
 
 static void check_templates(struct check *c, const struct str_map *texts, const char *what)
 {

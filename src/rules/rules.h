@@ -39,6 +39,11 @@ typedef int64_t rule_time;
 #define RULE_NS_PER_MS     INT64_C(1000000)
 #define RULE_NS_PER_SECOND INT64_C(1000000000)
 
+static inline struct wire_time rule_time_to_wire(rule_time t)
+{
+    return wire_time_add_ns((struct wire_time){ 0 }, t);
+}
+
 /* ---- what is configured ---- */
 
 struct rule_spec {

@@ -134,7 +134,6 @@ MUST_CHECK bool writer_begin(struct rule_writer *w, struct rule_eval *e, struct 
 bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct float_histogram *h);
 /* Marks what is gone as stale and commits. */
 MUST_CHECK bool writer_end(struct rule_writer *w, struct err *err);
-void writer_drop(struct rule_writer *w);
 /* Stale markers at t; false: they could not be written, ask again. */
 MUST_CHECK bool write_stale(const struct rule_world *w, const struct written_list *series, int64_t t_ms, struct err *err);
 
@@ -150,6 +149,9 @@ struct rule_alert *alerting_find(const struct rule *r, uint64_t key); /* NULL: n
 /* With the group's lock held. Label sets are copied. */
 struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels, struct labels annotations);
 
+/* Alerts see these; so do the columns of errors. */
+#define TEMPLATE_VARIABLES \
+    "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
 void texts_init(struct rule *r, struct arena *a);
 /* Labels and annotations of an element, rendered into e->arena; labels still have to be merged with the element's. */
 struct labels texts_labels(struct rule_eval *e, const struct rule_element *x);

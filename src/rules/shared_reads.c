@@ -147,7 +147,7 @@ static bool shared_select(struct querier *base, const struct matchers *ms, const
     return true;
 }
 
-/* ---- the rest is the other storage's ---- */
+/* ---- the rest is the other storage's; no query asks for exemplars or metadata ---- */
 
 static struct querier *inner_of(struct querier *q)
 {
@@ -162,22 +162,13 @@ static bool shared_label_names(struct querier *q, const struct matchers *ms, siz
 {
     return querier_label_names(inner_of(q), ms, limit, out, err);
 }
-static bool shared_exemplars(struct querier *q, const struct matchers *sets, size_t sets_count, struct exemplar_series **out,
-                             size_t *n, struct err *err)
-{
-    return querier_exemplars(inner_of(q), sets, sets_count, out, n, err);
-}
-static bool shared_metadata(struct querier *q, struct labels series, struct series_metadata *out)
-{
-    return querier_metadata(inner_of(q), series, out);
-}
 static void shared_close(struct querier *q)
 {
     querier_close(inner_of(q));
 }
 static const struct querier_ops querier_ops = {
     .select = shared_select, .label_values = shared_label_values, .label_names = shared_label_names,
-    .exemplars = shared_exemplars, .metadata = shared_metadata, .close = shared_close,
+    .close = shared_close,
 };
 
 static struct shared_reads *reads_of(struct storage *st)

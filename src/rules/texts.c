@@ -5,9 +5,6 @@
  * Most texts have no action; they are not rendered at all. A rule keeps a renderer, and with it the parsed form of its texts. */
 #include "rules/rules_int.h"
 
-#define VARIABLES                                                                                                     \
-    "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
-
 /* ---- the dot ---- */
 
 struct alert_data {
@@ -102,7 +99,7 @@ static struct str *texts_of(struct arena *a, struct labels ls, bool *any)
 {
     struct str *texts = arena_alloc_array(a, ls.n, sizeof *texts);
     for (size_t i = 0; i < ls.n; i++) {
-        const struct str parts[] = { STR(VARIABLES), ls.v[i].value };
+        const struct str parts[] = { STR(TEMPLATE_VARIABLES), ls.v[i].value };
         if (!str_contains(ls.v[i].value, STR("{{")))
             continue;
         texts[i] = arena_concat(a, parts, ARRAY_LEN(parts));

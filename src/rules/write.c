@@ -62,11 +62,6 @@ bool writer_end(struct rule_writer *w, struct err *err)
     return !w->eval->refused;
 }
 
-void writer_drop(struct rule_writer *w)
-{
-    append_rollback(w->appender);
-}
-
 bool write_stale(const struct rule_world *w, const struct written_list *series, int64_t t_ms, struct err *err)
 {
     struct appender *a;

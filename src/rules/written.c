@@ -75,10 +75,7 @@ void written_begin(struct written_series *w)
     w->next.n = 0;
     w->at = 0;
     drop_maps(w);
-    if (w->last.n > w->again_capacity) {
-        w->again_capacity = w->last.n;
-        w->again = mem_realloc_array(w->again, w->again_capacity, sizeof *w->again);
-    }
+    MEM_RESERVE(w->again, w->again_capacity, w->last.n);
     if (w->last.n)
         memset(w->again, 0, w->last.n * sizeof *w->again);
 }
