@@ -49,81 +49,47 @@ static bool uri_valid(struct arena *a, struct str s)
     return http_url_parse_request(a, str_sub(s, 0, str_find_byte(s, '?')), &url, &err);
 }
 
-static bool pairs_read(struct reading *r, struct pairs *ps, bool *present)
+/* False: it is null. */
+static bool pairs_read(struct reading *r, struct pairs *ps)
 {
     struct json_reader *j = &r->json;
-    if (jr_peek(j) == JR_NULL) {
-        ps->n = 0;
-        *present = false;
-        return jr_null(j);
-    }
-    *present = true;
     struct str key;
-    if (!jr_object(j))
+    if (jr_take_null(j)) {
+        ps->n = 0;
         return false;
+    }
+    jr_object(j);
     while (jr_member(j, &key)) {
         struct str value = STR_EMPTY;
-        if (jr_peek(j) == JR_NULL ? !jr_null(j) : !jr_str(j, &value))
-            return false;
+        if (!jr_take_null(j))
+            jr_str(j, &value);
         if (ps->n == PAIRS_MAX)
             return jr_fail(j, "more than %d pairs in one set", PAIRS_MAX);
-        if (ps->n == ps->capacity) {
-            size_t capacity = ps->capacity ? ps->capacity * 2 : 32;
-            struct label *grown = arena_alloc_array(r->arena, capacity, sizeof *grown);
-            if (ps->n)
-                memcpy(grown, ps->v, ps->n * sizeof *grown);
-            ps->v = grown;
-            ps->capacity = capacity;
-        }
+        ARENA_RESERVE(r->arena, ps->v, ps->capacity, ps->n + 1);
         ps->v[ps->n++] = (struct label){ key, value };
     }
-    return !j->failed;
-}
-
-static bool time_read(struct json_reader *j, bool *present, struct wire_time *t, int32_t *offset_s)
-{
-    struct str text;
-    struct err err = { 0 };
-    *present = false;
-    if (jr_peek(j) == JR_NULL)
-        return jr_null(j);
-    if (!jr_str(j, &text))
-        return false;
-    if (!api_datetime_parse(text, t, offset_s, &err))
-        return jr_fail(j, "%s", err.text);
-    *present = !wire_time_is_zero(*t);
     return true;
-}
-
-static bool member_is(struct str key, struct str name)
-{
-    return str_eq(key, name) || str_eq_nocase(key, name);
 }
 
 static bool posted_read(struct reading *r, struct posted *p)
 {
     struct json_reader *j = &r->json;
     struct str key;
-    bool annotated = false;
     r->annotations.n = r->labels.n = 0;
-    if (!jr_object(j))
-        return false;
+    jr_object(j);
     while (jr_member(j, &key)) {
-        bool ok;
-        if (member_is(key, STR("labels")))
-            ok = pairs_read(r, &r->labels, &p->has_labels);
-        else if (member_is(key, STR("annotations")))
-            ok = pairs_read(r, &r->annotations, &annotated);
-        else if (member_is(key, STR("startsAt")))
-            ok = time_read(j, &p->has_starts, &p->starts_at, &p->starts_offset_s);
-        else if (member_is(key, STR("endsAt")))
-            ok = time_read(j, &p->has_ends, &p->ends_at, &p->ends_offset_s);
-        else if (member_is(key, STR("generatorURL")))
-            ok = jr_peek(j) == JR_NULL ? jr_null(j) : jr_str(j, &p->generator_url);
+        if (str_eq_nocase(key, STR("labels")))
+            p->has_labels = pairs_read(r, &r->labels);
+        else if (str_eq_nocase(key, STR("annotations")))
+            pairs_read(r, &r->annotations);
+        else if (str_eq_nocase(key, STR("startsAt")))
+            p->has_starts = api_datetime_read(j, &p->starts_at, &p->starts_offset_s) && !wire_time_is_zero(p->starts_at);
+        else if (str_eq_nocase(key, STR("endsAt")))
+            p->has_ends = api_datetime_read(j, &p->ends_at, &p->ends_offset_s) && !wire_time_is_zero(p->ends_at);
+        else if (str_eq_nocase(key, STR("generatorURL")) && jr_peek(j) != JR_NULL)
+            jr_str(j, &p->generator_url);
         else
-            ok = jr_skip(j);
-        if (!ok)
-            return false;
+            jr_skip(j);
     }
     return !j->failed;
 }
@@ -150,17 +116,12 @@ static struct labels sorted_annotations(struct pairs *ps)
 static bool set_valid(struct labels ls, const char *what, bool classic, struct err *err)
 {
     for (size_t i = 0; i < ls.n; i++) {
-        struct str name = ls.v[i].name, value = ls.v[i].value;
-        struct buf quoted = { 0 };
-        if (classic ? !label_name_is_classic(name) : !label_name_is_utf8(name)) {
-            go_quote(&quoted, name);
-            err_set(err, ERR_INVALID, "invalid %s set: invalid name %.*s", what, STR_ARG(buf_view(&quoted)));
-        } else if (!utf8_valid(value)) {
-            go_quote(&quoted, value);
-            err_set(err, ERR_INVALID, "invalid %s set: invalid value %.*s", what, STR_ARG(buf_view(&quoted)));
-        } else {
+        bool named = classic ? label_name_is_classic(ls.v[i].name) : label_name_is_utf8(ls.v[i].name);
+        if (named && utf8_valid(ls.v[i].value))
             continue;
-        }
+        struct buf quoted = { 0 };
+        go_quote(&quoted, named ? ls.v[i].value : ls.v[i].name);
+        err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what, named ? "value" : "name", quoted.p);
         buf_deinit(&quoted);
         return false;
     }
@@ -171,14 +132,11 @@ static bool alert_valid(const struct alert_spec *spec, bool classic, struct err 
 {
     if (wire_time_cmp(spec->ends_at, spec->starts_at) < 0)
         return err_set(err, ERR_INVALID, "start time must be before end time");
-    if (!set_valid(spec->labels, "label", classic, err))
+    if (!set_valid(spec->labels, "label set", classic, err))
         return false;
     if (spec->labels.n == 0)
         return err_set(err, ERR_INVALID, "at least one label pair required");
-    struct err cause = { 0 };
-    if (!set_valid(spec->annotations, "label", classic, &cause))
-        return err_set(err, ERR_INVALID, "invalid annotations: %s", cause.text + strlen("invalid label set: "));
-    return true;
+    return set_valid(spec->annotations, "annotations", classic, err);
 }
 
 static struct labels pairs_keep(struct arena *a, struct labels ls)
@@ -227,60 +185,42 @@ static void alert_make(struct reading *r, const struct posted *p)
     }
     spec.labels = pairs_keep(r->arena, spec.labels);
     spec.annotations = pairs_keep(r->arena, spec.annotations);
-    if (r->out->specs_count == r->capacity) {
-        size_t capacity = r->capacity ? r->capacity * 2 : 64;
-        struct alert_spec *grown = arena_alloc_array(r->arena, capacity, sizeof *grown);
-        if (r->capacity)
-            memcpy(grown, r->specs, r->capacity * sizeof *grown);
-        r->specs = grown;
-        r->capacity = capacity;
-        r->out->specs = grown;
-    }
+    ARENA_RESERVE(r->arena, r->specs, r->capacity, r->out->specs_count + 1);
+    r->out->specs = r->specs;
     r->specs[r->out->specs_count++] = spec;
 }
 
 /* The first objection of the framework to one alert: it refuses the whole body for it. */
 static void check_posted(struct reading *r, const struct posted *p, size_t index, struct api_refusal *first)
 {
-    if (p->generator_url.n && !uri_valid(r->arena, p->generator_url)) {
-        struct buf quoted = { 0 };
-        go_quote(&quoted, p->generator_url);
-        api_refuse(first, 422, 601, arena_printf(r->arena, "%zu.generatorURL in body must be of type uri: %.*s", index,
-                                             STR_ARG(buf_view(&quoted))));
-        buf_deinit(&quoted);
-    } else if (!p->has_labels) {
-        api_refuse(first, 422, 602, arena_printf(r->arena, "%zu.labels in body is required", index));
-    }
+    struct arena *a = r->arena;
+    if (p->generator_url.n && !uri_valid(a, p->generator_url))
+        api_refuse(first, 422, 601,
+                   arena_printf(a, "%zu.generatorURL in body must be of type uri: %s", index, api_quoted(a, p->generator_url)));
+    else if (!p->has_labels)
+        api_refuse(first, 422, 602, arena_printf(a, "%zu.labels in body is required", index));
 }
 
 static bool walk(struct reading *r, struct str body, struct api_refusal *refusal)
 {
     struct json_reader *j = &r->json;
-    json_reader_init(j, body, r->arena);
-    size_t index = 0;
     struct api_refusal first = { 0 };
-    if (jr_peek(j) == JR_NULL) /* Go's empty list */
-        jr_null(j);
-    else if (jr_array(j))
-        while (jr_element(j)) {
-            struct posted p = { 0 };
-            if (!posted_read(r, &p))
-                break;
-            if (!first.status)
-                check_posted(r, &p, index, &first);
-            if (!first.status)
-                alert_make(r, &p);
-            index++;
-        }
     struct err err = { 0 };
+    json_reader_init(j, body, r->arena);
+    bool is_list = !jr_take_null(j) && jr_array(j); /* null is Go's empty one */
+    for (size_t index = 0; is_list && jr_element(j); index++) {
+        struct posted p = { 0 };
+        if (!posted_read(r, &p))
+            break;
+        if (!first.status)
+            check_posted(r, &p, index, &first);
+        if (!first.status)
+            alert_make(r, &p);
+    }
     if (!jr_finish_first(j, &err))
         return api_refuse(refusal, 400, 400,
-                      arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
-    if (first.status) {
-        *refusal = first;
-        return false;
-    }
-    return true;
+                          arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
+    return !first.status || api_refuse(refusal, first.status, first.code, first.message);
 }
 
 bool alerts_in_parse(struct arena *a, struct str body, const struct alerts_in_rules *rules, struct alerts_in *out,

@@ -13,8 +13,7 @@
 void api_finish(struct api_call *c)
 {
     api_v1_end(c);
-    if (c->config)
-        config_release(c->config);
+    config_release(c->config);
     c->config = NULL;
     c->finish(c);
 }
@@ -25,27 +24,51 @@ void api_answer_json(struct api_call *c, int status, struct str body)
     api_finish(c);
 }
 
+static void answer_written(struct api_call *c, int status)
+{
+    http_response_set_header(c->res, STR("Content-Type"), STR("application/json"));
+    api_answer_empty(c, status);
+}
+
+void api_body_begin(struct api_call *c, struct json_writer *w)
+{
+    json_writer_init(w, &c->res->body);
+}
+
+void api_body_end(struct api_call *c)
+{
+    buf_byte(&c->res->body, '\n');
+    answer_written(c, 200);
+}
+
 /* Of the body, not of a version: silences and the clock have a say in it, and the next request may reach another replica. Weak, since the
  * body may yet be packed. */
-void api_answer_tagged(struct api_call *c, struct str body)
+void api_body_end_tagged(struct api_call *c)
 {
-    struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"", (unsigned long long)hash_xxh64(body));
+    buf_byte(&c->res->body, '\n');
+    struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"", (unsigned long long)hash_xxh64(buf_view(&c->res->body)));
     http_response_header(c->res, STR("ETag"), tag);
-    if (str_find(http_request_header(c->req, STR("If-None-Match")), str_from(tag, strlen("W/"))) != STR_NPOS)
+    if (str_contains(http_request_header(c->req, STR("If-None-Match")), str_from(tag, strlen("W/")))) {
+        buf_reset(&c->res->body);
         api_answer_empty(c, 304);
-    else
-        api_answer_json(c, 200, body);
+    } else {
+        answer_written(c, 200);
+    }
 }
 
 void api_answer_string(struct api_call *c, int status, struct str text)
 {
-    struct buf body = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_str(&w, text);
-    buf_byte(&body, '\n');
-    api_answer_json(c, status, buf_view(&body));
-    buf_deinit(&body);
+    buf_byte(w.out, '\n');
+    answer_written(c, status);
+}
+
+bool api_answer_bad(struct api_call *c, struct str text)
+{
+    api_answer_string(c, 400, text);
+    return false;
 }
 
 void api_answer_failure(struct api_call *c, int status, const char *what, struct str why)
@@ -61,34 +84,47 @@ void api_answer_empty(struct api_call *c, int status)
     api_finish(c);
 }
 
-void api_answer_error(struct api_call *c, int status, struct str text)
+bool api_answer_error(struct api_call *c, int status, struct str text)
 {
     http_answer_error(c->res, status, text);
     api_finish(c);
+    return false;
 }
 
 void api_answer_refusal(struct api_call *c, const struct api_refusal *r)
 {
-    struct buf body = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_object(&w);
-    jw_key(&w, STR("code"));
-    jw_i64(&w, r->code);
+    jw_kv_i64(&w, STR("code"), r->code);
     jw_kv(&w, STR("message"), r->message);
     jw_object_end(&w);
-    api_answer_json(c, r->status, buf_view(&body));
-    buf_deinit(&body);
+    answer_written(c, r->status);
 }
 
 void api_answer_pull(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg))
 {
-    c->res->status = 200;
-    http_response_set_header(c->res, STR("Content-Type"), STR("application/json"));
+    if (!http_header_get(c->res->headers, c->res->headers_count, STR("Content-Type")).n)
+        http_response_header(c->res, STR("Content-Type"), STR("application/json"));
     c->res->pull = pull;
     c->res->pull_arg = arg;
     c->res->pull_end = end;
-    api_finish(c);
+    api_answer_empty(c, 200);
+}
+
+void api_write_labels(struct json_writer *w, struct str key, struct labels ls)
+{
+    jw_key(w, key);
+    labels_write_json(w, ls);
+}
+
+void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
+{
+    jw_key(w, key);
+    buf_byte(w->out, '"');
+    rfc3339_write_ms(w->out, t);
+    buf_byte(w->out, '"');
+    w->need_comma = true;
 }
 
 void api_ask(struct api_call *c, enum api_question what, void (*done)(struct api_ask *q))
@@ -99,6 +135,16 @@ void api_ask(struct api_call *c, enum api_question what, void (*done)(struct api
     c->ask.arena = c->req->arena;
     c->ask.now = c->agreed;
     c->api->backend.ask(c->api->backend.arg, &c->ask);
+}
+
+bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state))
+{
+    if (q->ok)
+        return true;
+    if (end)
+        end(q->state);
+    api_answer_string(q->user, q->err.code == ERR_UNAVAILABLE ? 503 : status, err_text(&q->err));
+    return false;
 }
 
 /* ---- parameters ---- */
@@ -120,19 +166,12 @@ bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
 
 bool api_param_matchers(struct api_call *c, struct str name, struct matchers *out, struct err *err)
 {
-    const struct http_params *ps = &c->params;
-    *out = (struct matchers){ 0 };
-    size_t n = 0, effort = 0;
-    for (size_t i = 0; i < ps->n; i++)
-        n += str_eq(ps->v[i].name, name);
-    if (n == 0)
-        return true;
-    out->v = arena_alloc_array(c->req->arena, n, sizeof *out->v);
-    for (size_t i = 0; i < ps->n; i++) {
-        if (!str_eq(ps->v[i].name, name))
-            continue;
-        if (!matcher_parse(c->req->arena, c->api->mode, ps->v[i].value, &out->v[out->n], NULL, err) ||
-            !regex_spend(&effort, out->v[out->n++].re, err)) {
+    struct arena *a = c->req->arena;
+    const struct str_list texts = http_param_all(a, &c->params, name);
+    size_t effort = 0;
+    *out = (struct matchers){ .v = arena_alloc_array(a, texts.n, sizeof *out->v) };
+    for (size_t i = 0; i < texts.n; i++) {
+        if (!matcher_parse(a, c->api->mode, texts.v[i], &out->v[i], NULL, err) || !regex_spend(&effort, out->v[out->n++].re, err)) {
             matchers_deinit(out);
             return false;
         }
@@ -140,39 +179,8 @@ bool api_param_matchers(struct api_call *c, struct str name, struct matchers *ou
     return true;
 }
 
-bool api_receiver_filter_init(struct api_call *c, struct api_receiver_filter *f, struct err *err)
+bool api_param_filter(struct api_call *c, struct matchers *out)
 {
-    *f = (struct api_receiver_filter){ .config = c->config };
-    struct str name = http_param_last(&c->params, STR("receiver"));
-    if (name.n) {
-        f->name = regex_compile(name, REGEX_ANCHORED, err);
-        if (!f->name) {
-            err_wrap(err, "failed to parse receiver param");
-            return false;
-        }
-    }
-    if (!api_param_matchers(c, STR("receiver_matchers"), &f->labels, err)) {
-        err_wrap(err, "failed to parse receiver_matchers param");
-        api_receiver_filter_deinit(f);
-        return false;
-    }
-    return true;
-}
-
-void api_receiver_filter_deinit(struct api_receiver_filter *f)
-{
-    if (f->name)
-        regex_release(f->name);
-    f->name = NULL;
-    matchers_deinit(&f->labels);
-}
-
-bool api_receiver_passes(const struct api_receiver_filter *f, struct str receiver)
-{
-    if (f->name && !regex_match(f->name, receiver))
-        return false;
-    if (f->labels.n == 0)
-        return true;
-    const struct config_receiver *r = f->config ? config_receiver_find(f->config, receiver) : NULL;
-    return r && matchers_match(&f->labels, r->labels);
+    struct err err = { 0 };
+    return api_param_matchers(c, STR("filter"), out, &err) || api_answer_bad(c, err_text(&err));
 }

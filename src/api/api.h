@@ -13,6 +13,7 @@
 #include "api/refusal.h"
 #include "http/message.h"
 #include "http/router.h"
+#include "json/writer.h"
 #include "model/matcher.h"
 
 #include <stdbool.h>
@@ -81,32 +82,32 @@ void api_v2_handle(struct api_call *c, struct str path);
 
 void api_finish(struct api_call *c); /* releases job and configuration, and finishes */
 void api_answer_json(struct api_call *c, int status, struct str body);   /* body is JSON already; copied */
-void api_answer_tagged(struct api_call *c, struct str body);             /* the same with 200 and an ETag; 304 to who has it */
+/* 200 with the JSON that is written in between, and a newline. */
+void api_body_begin(struct api_call *c, struct json_writer *w);
+void api_body_end(struct api_call *c);
+void api_body_end_tagged(struct api_call *c); /* with an ETag; 304 to who has it */
 void api_answer_string(struct api_call *c, int status, struct str text); /* a JSON string and a newline */
 void api_answer_empty(struct api_call *c, int status);
-void api_answer_error(struct api_call *c, int status, struct str text);  /* plain text, as http_answer_error() */
+bool api_answer_error(struct api_call *c, int status, struct str text);  /* plain text, as http_answer_error(); always false */
+bool api_answer_bad(struct api_call *c, struct str text);                /* 400 with a JSON string; always false */
 /* The same as a string, and in the log as `what`: who sends alerts seldom shows why they were refused. */
 void api_answer_failure(struct api_call *c, int status, const char *what, struct str why);
 void api_answer_refusal(struct api_call *c, const struct api_refusal *r); /* {"code":..,"message":..} */
+/* JSON, unless the response has a type already. */
 void api_answer_pull(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg));
+void api_write_labels(struct json_writer *w, struct str key, struct labels ls);
+void api_write_time(struct json_writer *w, struct str key, struct wire_time t); /* as /api/v2 has them: UTC, milliseconds */
 /* Asks the backend; done is called with q->user set to the call. */
 void api_ask(struct api_call *c, enum api_question what, void (*done)(struct api_ask *q));
+/* False: the backend failed. Then `end` (may be NULL) was given q->state, and the call is answered: 503 if it may pass, else `status`. */
+MUST_CHECK bool api_ask_ok(struct api_ask *q, int status, void (*end)(void *state));
 
 /* Parameters of v2 as go-openapi reads them: 1 t true y yes ok on enabled checked selected in any case are true; an empty
  * value counts as absent; of a repeated parameter the last counts. */
 bool api_param_bool(const struct api_call *c, struct str name, bool fallback);
 /* Every `name` parameter as one matcher. False: *err has upstream's words. */
 MUST_CHECK bool api_param_matchers(struct api_call *c, struct str name, struct matchers *out, struct err *err);
-
-/* Which receivers a request asks for: by name (a regex) and by labels. Answers are kept per receiver. */
-struct api_receiver_filter {
-    struct regex *name;        /* NULL: any */
-    struct matchers labels;    /* empty: any */
-    const struct config *config;
-};
-MUST_CHECK bool api_receiver_filter_init(struct api_call *c, struct api_receiver_filter *f, struct err *err);
-void api_receiver_filter_deinit(struct api_receiver_filter *f);
-bool api_receiver_passes(const struct api_receiver_filter *f, struct str receiver);
+MUST_CHECK bool api_param_filter(struct api_call *c, struct matchers *out); /* those of `filter`. False: answered */
 
 void api_get_alerts(struct api_call *c);
 void api_get_groups(struct api_call *c);

@@ -26,7 +26,9 @@ struct listing {
     struct dispatch_view *view;
     struct wire_time now;
     struct matchers filters;
-    struct api_receiver_filter receivers;
+    const struct config *config;     /* retained; may be NULL */
+    struct regex *receiver;          /* NULL: any */
+    struct matchers receiver_labels; /* empty: any */
     bool active, silenced, inhibited, muted;
     bool groups_wanted;
     bool prepared;
@@ -49,6 +51,8 @@ struct listing {
 /* Reads filter, receiver and the flags of states. False: answered. */
 MUST_CHECK bool listing_begin(struct api_call *c, struct listing *l);
 void listing_end(void *listing);
+/* The answer to API_GROUPS, for who cannot do without a view. False: as api_ask_ok(). */
+MUST_CHECK bool listing_take_groups(struct listing *l, struct api_ask *q, void (*end)(void *state));
 /* Which receivers and rows pass, once l->view is there. */
 void listing_prepare(struct listing *l);
 /* By time and matchers; neither by state nor by receiver. */
@@ -59,6 +63,8 @@ void listing_write_alert(struct listing *l, uint32_t row, const struct dispatch_
 /* v2_summary.c: ids, which are written as fingerprints are. Sibling routes with the same matchers share their groups' keys. */
 uint64_t listing_group_id(struct str key, struct str receiver);
 MUST_CHECK bool listing_parse_id(struct str text, uint64_t *id);
+/* 1 to 5000; *limit stays if it is not given. False: answered. */
+MUST_CHECK bool listing_param_limit(struct api_call *c, int64_t *limit);
 /* 0 if it is not given. False: answered. */
 MUST_CHECK bool listing_param_id(struct api_call *c, struct str name, uint64_t *id);
 /* The labels that the matchers with `=` of the filter spell. */

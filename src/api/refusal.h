@@ -2,7 +2,8 @@
 #ifndef TOCSIN_API_REFUSAL_H
 #define TOCSIN_API_REFUSAL_H
 
-#include "base/str.h"
+#include "base/arena.h"
+#include "base/utf8.h"
 
 #include <stdbool.h>
 
@@ -11,6 +12,14 @@ struct api_refusal {
     int code;
     struct str message;
 };
+
+/* As Go's %q, for such messages. */
+static inline const char *api_quoted(struct arena *a, struct str s)
+{
+    struct buf b = { 0 };
+    go_quote(&b, s);
+    return arena_str_take(a, &b).p;
+}
 
 /* Always false, so that `return api_refuse(...)` reads well. The message must live as long as the request. */
 static inline bool api_refuse(struct api_refusal *r, int status, int code, struct str message)

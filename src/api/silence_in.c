@@ -16,101 +16,65 @@ struct posted_matcher {
 
 struct posted {
     bool has_comment, has_created_by, has_starts, has_ends, has_matchers;
-    struct str id, comment, created_by;
-    struct wire_time starts_at, ends_at;
+    struct silence_spec spec; /* but for its matchers and annotations */
     struct posted_matcher *matchers;
     size_t matchers_count;
     struct label *annotations;
     size_t annotations_count;
 };
 
-static bool member_is(struct str key, struct str name)
+/* False: it is null. */
+static bool read_str(struct json_reader *j, struct str *s)
 {
-    return str_eq(key, name) || str_eq_nocase(key, name);
+    return !jr_take_null(j) && jr_str(j, s);
 }
 
-static bool read_str(struct json_reader *j, bool *present, struct str *s)
-{
-    *present = jr_peek(j) != JR_NULL;
-    return *present ? jr_str(j, s) : jr_null(j);
-}
-
-static bool read_time(struct json_reader *j, bool *present, struct wire_time *t)
-{
-    struct str text;
-    struct err err = { 0 };
-    int32_t offset_s;
-    if (!read_str(j, present, &text) || !*present)
-        return !j->failed;
-    return api_datetime_parse(text, t, &offset_s, &err) || jr_fail(j, "%s", err.text);
-}
-
-static bool read_bool(struct json_reader *j, bool *present, bool *v)
-{
-    *present = jr_peek(j) != JR_NULL;
-    return *present ? jr_bool(j, v) : jr_null(j);
-}
-
-static bool read_matcher(struct json_reader *j, struct posted_matcher *m)
+static void read_matcher(struct json_reader *j, struct posted_matcher *m)
 {
     struct str key;
-    if (!jr_object(j))
-        return false;
+    bool equal;
+    *m = (struct posted_matcher){ 0 };
+    jr_object(j);
     while (jr_member(j, &key)) {
-        bool ok, present = false, equal = true;
-        if (member_is(key, STR("name"))) {
-            ok = read_str(j, &m->has_name, &m->name);
-        } else if (member_is(key, STR("value"))) {
-            ok = read_str(j, &m->has_value, &m->value);
-        } else if (member_is(key, STR("isRegex"))) {
-            ok = read_bool(j, &m->has_regex, &m->is_regex);
-        } else if (member_is(key, STR("isEqual"))) {
-            ok = read_bool(j, &present, &equal);
-            m->is_not_equal = present && !equal;
-        } else {
-            ok = jr_skip(j);
-        }
-        if (!ok)
-            return false;
+        if (str_eq_nocase(key, STR("name")))
+            m->has_name = read_str(j, &m->name);
+        else if (str_eq_nocase(key, STR("value")))
+            m->has_value = read_str(j, &m->value);
+        else if (str_eq_nocase(key, STR("isRegex")))
+            m->has_regex = !jr_take_null(j) && jr_bool(j, &m->is_regex);
+        else if (str_eq_nocase(key, STR("isEqual")))
+            m->is_not_equal = !jr_take_null(j) && jr_bool(j, &equal) && !equal;
+        else
+            jr_skip(j);
     }
-    return !j->failed;
 }
 
 static bool read_matchers(struct json_reader *j, struct posted *p)
 {
     p->matchers_count = 0;
-    p->has_matchers = jr_peek(j) != JR_NULL;
-    if (!p->has_matchers)
-        return jr_null(j);
-    if (!jr_array(j))
+    if (jr_take_null(j) || !jr_array(j))
         return false;
     while (jr_element(j)) {
         if (p->matchers_count == MATCHERS_MAX)
             return jr_fail(j, "more than %d matchers", MATCHERS_MAX);
         if (!p->matchers)
             p->matchers = arena_alloc_array(j->arena, MATCHERS_MAX, sizeof *p->matchers);
-        struct posted_matcher *m = &p->matchers[p->matchers_count++];
-        *m = (struct posted_matcher){ 0 };
-        if (!read_matcher(j, m))
-            return false;
+        read_matcher(j, &p->matchers[p->matchers_count++]);
     }
-    return !j->failed;
+    return true;
 }
 
 static bool read_annotations(struct json_reader *j, struct posted *p)
 {
     struct str key;
-    if (jr_peek(j) == JR_NULL) {
+    if (jr_take_null(j)) {
         p->annotations_count = 0;
-        return jr_null(j);
+        return true;
     }
-    if (!jr_object(j))
-        return false;
+    jr_object(j);
     while (jr_member(j, &key)) {
         struct str value = STR_EMPTY;
-        bool present;
-        if (!read_str(j, &present, &value))
-            return false;
+        read_str(j, &value);
         if (p->annotations_count == ANNOTATIONS_MAX)
             return jr_fail(j, "more than %d annotations", ANNOTATIONS_MAX);
         if (!p->annotations)
@@ -129,33 +93,29 @@ static bool read_annotations(struct json_reader *j, struct posted *p)
     return !j->failed;
 }
 
-static bool read_silence(struct json_reader *j, struct posted *p)
+static void read_silence(struct json_reader *j, struct posted *p)
 {
     struct str key;
-    if (!jr_object(j))
-        return false;
+    int32_t offset_s;
+    jr_object(j);
     while (jr_member(j, &key)) {
-        bool ok, present;
-        if (member_is(key, STR("id")))
-            ok = read_str(j, &present, &p->id);
-        else if (member_is(key, STR("comment")))
-            ok = read_str(j, &p->has_comment, &p->comment);
-        else if (member_is(key, STR("createdBy")))
-            ok = read_str(j, &p->has_created_by, &p->created_by);
-        else if (member_is(key, STR("startsAt")))
-            ok = read_time(j, &p->has_starts, &p->starts_at);
-        else if (member_is(key, STR("endsAt")))
-            ok = read_time(j, &p->has_ends, &p->ends_at);
-        else if (member_is(key, STR("matchers")))
-            ok = read_matchers(j, p);
-        else if (member_is(key, STR("annotations")))
-            ok = read_annotations(j, p);
+        if (str_eq_nocase(key, STR("id")))
+            read_str(j, &p->spec.id);
+        else if (str_eq_nocase(key, STR("comment")))
+            p->has_comment = read_str(j, &p->spec.comment);
+        else if (str_eq_nocase(key, STR("createdBy")))
+            p->has_created_by = read_str(j, &p->spec.created_by);
+        else if (str_eq_nocase(key, STR("startsAt")))
+            p->has_starts = api_datetime_read(j, &p->spec.starts_at, &offset_s);
+        else if (str_eq_nocase(key, STR("endsAt")))
+            p->has_ends = api_datetime_read(j, &p->spec.ends_at, &offset_s);
+        else if (str_eq_nocase(key, STR("matchers")))
+            p->has_matchers = read_matchers(j, p);
+        else if (str_eq_nocase(key, STR("annotations")))
+            read_annotations(j, p);
         else
-            ok = jr_skip(j);
-        if (!ok)
-            return false;
+            jr_skip(j);
     }
-    return !j->failed;
 }
 
 static struct str first_missing(struct arena *a, const struct posted *p)
@@ -177,39 +137,28 @@ static struct str first_missing(struct arena *a, const struct posted *p)
     return p->has_starts ? STR_EMPTY : STR("startsAt");
 }
 
-static void make_spec(struct arena *a, const struct posted *p, struct silence_spec *spec)
+static struct matchers *matchers_of(struct arena *a, const struct posted *p)
 {
-    struct matcher *v = arena_alloc_array(a, p->matchers_count, sizeof *v);
-    for (size_t i = 0; i < p->matchers_count; i++) {
+    struct matchers *set = ARENA_NEW(a, struct matchers);
+    *set = (struct matchers){ arena_alloc_array(a, p->matchers_count, sizeof *set->v), p->matchers_count };
+    for (size_t i = 0; i < set->n; i++) {
         const struct posted_matcher *m = &p->matchers[i];
         enum match_op op = m->is_regex ? (m->is_not_equal ? MATCH_NRE : MATCH_RE) : (m->is_not_equal ? MATCH_NE : MATCH_EQ);
-        v[i] = (struct matcher){ .op = op, .name = m->name, .value = m->value };
+        set->v[i] = (struct matcher){ .op = op, .name = m->name, .value = m->value };
     }
-    struct matchers *set = ARENA_NEW(a, struct matchers);
-    *set = (struct matchers){ v, p->matchers_count };
-    *spec = (struct silence_spec){
-        .id = p->id,
-        .sets = set,
-        .sets_count = 1,
-        .starts_at = p->starts_at,
-        .ends_at = p->ends_at,
-        .created_by = p->created_by,
-        .comment = p->comment,
-        .annotations = { p->annotations, p->annotations_count },
-    };
+    return set;
 }
 
 bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spec, struct api_refusal *refusal)
 {
     struct json_reader j;
-    struct posted p = { .id = STR_EMPTY, .starts_at = WIRE_TIME_ZERO, .ends_at = WIRE_TIME_ZERO };
+    struct posted p = { .spec = { .id = STR_EMPTY, .sets_count = 1 } };
     struct err err = { 0 };
     if (str_trim(body).n == 0)
         return api_refuse(refusal, 422, 602, STR("silence in body is required"));
     json_reader_init(&j, body, a);
-    bool null = jr_peek(&j) == JR_NULL && jr_null(&j);
-    if (!null)
-        (void)!read_silence(&j, &p);
+    if (!jr_take_null(&j))
+        read_silence(&j, &p);
     if (!jr_finish_first(&j, &err))
         return api_refuse(refusal, 400, 400,
                           arena_printf(a, "parsing silence body from \"\" failed, because %s", err.text));
@@ -219,7 +168,9 @@ bool silence_in_parse(struct arena *a, struct str body, struct silence_spec *spe
         return api_refuse(refusal, 422, 612, STR("matchers in body should have at least 1 items"));
     if (missing.n)
         return api_refuse(refusal, 422, 602, arena_printf(a, "%.*s in body is required", STR_ARG(missing)));
-    make_spec(a, &p, spec);
+    *spec = p.spec;
+    spec->sets = matchers_of(a, &p);
+    spec->annotations = (struct labels){ p.annotations, p.annotations_count };
     return true;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/num.h"
 #include "base/utf8.h"
+#include "json/reader.h"
 #include "model/duration.h"
 #include "model/gotime.h"
 
@@ -88,6 +89,13 @@ bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, st
         return in_range(*t, err);
     }
     return false;
+}
+
+bool api_datetime_read(struct json_reader *j, struct wire_time *t, int32_t *offset_s)
+{
+    struct str text;
+    struct err err;
+    return !jr_take_null(j) && jr_str(j, &text) && (api_datetime_parse(text, t, offset_s, &err) || jr_fail(j, "%s", err.text));
 }
 
 void api_datetime_write(struct buf *b, struct wire_time t, int32_t offset_s)

@@ -21,6 +21,9 @@ MUST_CHECK bool api_duration_parse(struct str s, int64_t *ms, struct err *err); 
 /* RFC 3339, and what strfmt takes besides: "2024-01-02 03:04:05", "2024-01-02T03:04", "2024-01-02"; without a zone it is UTC. An
  * empty text is the Unix epoch. Errors are Go's: `parsing time "x" as "2006-01-02": …`. */
 MUST_CHECK bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, struct err *err);
+/* The next value as one. False: it is null, or none; errors stay with the reader. */
+struct json_reader;
+bool api_datetime_read(struct json_reader *j, struct wire_time *t, int32_t *offset_s);
 /* In the zone that it was given in: "2024-01-02T03:04:05.000+02:00". */
 void api_datetime_write(struct buf *b, struct wire_time t, int32_t offset_s);
 

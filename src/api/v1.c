@@ -3,29 +3,42 @@
 
 #include "api/v1/v1_int.h"
 
-#define ROW(methods, path, handler, flags) { { (methods), (path) }, (handler), (flags) },
+#define ROW(methods, path, handler, flags, ...) { { (methods), (path) }, (handler), (flags) },
 static const struct api_route routes[] = { V1_ROUTES(ROW) };
 
-/* Before those, with api_v1.others. */
+static void others_handle(struct api_call *c);
+
+/* Before those, with api_v1.others: a querier over other stores says whatever those say. */
 static const struct api_route others[] = {
-    { { "GET", "/rules" }, v1_others_rules, 0 },
-    { { "GET", "/alerts" }, v1_others_alerts, 0 },
-    { { "GET", "/targets" }, v1_others_targets, 0 },
-    { { "GET", "/metadata" }, v1_others_metadata, 0 },
+    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, 0 },
+    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, 0 },
+    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, 0 },
+    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, 0 },
 };
 
-static bool is_served(const struct api_v1 *v, const struct api_route *r)
+static void others_work(struct api_call *c)
 {
-    const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) | (v->replay ? 0 : V1_FULL);
-    return !(r->flags & absent);
+    struct str_list warnings = { 0 };
+    struct buf data = { 0 };
+    struct json_writer w;
+    struct err err;
+    json_writer_init(&w, &data);
+    if (c->v1->others(c->v1->stores_arg, c, (enum api_v1_others)(api_call_route(c) - others), &w, &warnings, &err))
+        v1_answer(c, buf_view(&data), &warnings);
+    else
+        v1_bad(c, "%s", err.text);
+    buf_deinit(&data);
 }
 
-const struct api_route *v1_served_after(const struct api_call *c, const struct api_route *r)
+static void others_handle(struct api_call *c)
 {
-    for (r = r ? r + 1 : routes; r < routes + ARRAY_LEN(routes); r++)
-        if (is_served(c->v1, r))
-            return r;
-    return NULL;
+    v1_run(c, others_work);
+}
+
+bool v1_is_served(const struct api_v1 *v, unsigned flags)
+{
+    const unsigned absent = (v->stores ? V1_OWN : V1_VIEW) | (v->client_rules ? 0 : V1_RULER) | (v->replay ? 0 : V1_FULL);
+    return !(flags & absent);
 }
 
 static void cross_origin(const struct api_v1 *v, const struct http_request *req, struct http_response *res)
@@ -43,6 +56,29 @@ static void cross_origin(const struct api_v1 *v, const struct http_request *req,
         http_response_header(res, STR("Access-Control-Allow-Origin"), origin);
 }
 
+static void answer_unrouted(struct api_call *c, enum http_route_result found)
+{
+    http_answer_unrouted(c->res, c->req, found, &c->route, c->base);
+    api_finish(c);
+}
+
+static void handle(struct api_call *c, const struct api_route *r)
+{
+    if (!(r->flags & V1_NO_CORS))
+        cross_origin(c->v1, c->req, c->res);
+    if (c->v1->is_starting && !(r->flags & V1_EARLY)) {
+        http_response_header(c->res, STR("X-Prometheus-Stopping"), STR("false"));
+        http_response_text(c->res, 503, STR("text/plain; charset=utf-8"), STR("Service Unavailable"));
+        api_finish(c);
+    } else if (c->v1->is_agent && (r->flags & V1_SERVER)) {
+        v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
+    } else if (!v1_is_served(c->v1, r->flags)) {
+        answer_unrouted(c, HTTP_ROUTE_NOT_FOUND);
+    } else {
+        r->handle(c);
+    }
+}
+
 void api_v1_handle(struct api_call *c, struct str path)
 {
     if (str_eq(c->req->method, STR("OPTIONS"))) {
@@ -53,26 +89,24 @@ void api_v1_handle(struct api_call *c, struct str path)
     enum http_route_result found = HTTP_ROUTE_FOUND;
     if (!c->v1->others || http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena, &c->route) != HTTP_ROUTE_FOUND)
         found = http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
-    if (found == HTTP_ROUTE_FOUND && !(api_call_route(c)->flags & V1_NO_CORS))
-        cross_origin(c->v1, c->req, c->res);
-    if (found == HTTP_ROUTE_FOUND && c->v1->is_starting && !(api_call_route(c)->flags & V1_EARLY)) {
-        http_response_header(c->res, STR("X-Prometheus-Stopping"), STR("false"));
-        http_response_text(c->res, 503, STR("text/plain; charset=utf-8"), STR("Service Unavailable"));
-        api_finish(c);
-        return;
-    }
-    if (found == HTTP_ROUTE_FOUND && c->v1->is_agent && (api_call_route(c)->flags & V1_SERVER)) {
-        v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
-        return;
-    }
-    if (found == HTTP_ROUTE_FOUND && !is_served(c->v1, api_call_route(c)))
-        found = HTTP_ROUTE_NOT_FOUND;
-    if (found == HTTP_ROUTE_FOUND) {
-        api_call_route(c)->handle(c);
-        return;
-    }
-    http_answer_unrouted(c->res, c->req, found, &c->route, c->base);
-    api_finish(c);
+    if (found == HTTP_ROUTE_FOUND)
+        handle(c, api_call_route(c));
+    else
+        answer_unrouted(c, found);
+}
+
+void api_v1_handle_ruler(struct api_call *c, struct str path)
+{
+    static const struct api_route ruler[] = {
+        { { "GET", "/rules" }, v1_ruler, 0 },
+        { { "GET,POST,DELETE", "/rules/:namespace" }, v1_ruler, 0 },
+        { { "GET,DELETE", "/rules/:namespace/:group" }, v1_ruler, 0 },
+    };
+    enum http_route_result found = http_route(HTTP_ROUTES(ruler), c->req->method, path, c->req->arena, &c->route);
+    if (found == HTTP_ROUTE_FOUND)
+        v1_ruler(c);
+    else
+        answer_unrouted(c, found);
 }
 
 void api_v1_work(struct api_call *c)

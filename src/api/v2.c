@@ -24,8 +24,7 @@ const size_t api_metrics_count = ARRAY_LEN(api_metrics);
 static void write_receiver(struct json_writer *w, const struct config_receiver *r)
 {
     jw_object(w);
-    jw_key(w, STR("labels"));
-    labels_write_json(w, r->labels);
+    api_write_labels(w, STR("labels"), r->labels);
     jw_kv(w, STR("name"), r->name);
     jw_object_end(w);
 }
@@ -39,28 +38,23 @@ static void get_receivers(struct api_call *c)
         api_answer_string(c, 400, err_text(&err));
         return;
     }
-    struct buf body = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_array(&w);
     for (size_t i = 0; c->config && i < c->config->receivers_count; i++)
         if (matchers_match(&labels, c->config->receivers[i].labels))
             write_receiver(&w, &c->config->receivers[i]);
     jw_array_end(&w);
-    buf_byte(&body, '\n');
     matchers_deinit(&labels);
-    api_answer_json(c, 200, buf_view(&body));
-    buf_deinit(&body);
+    api_body_end(c);
 }
 
 static void write_cluster(struct json_writer *w, const struct api_cluster *cluster)
 {
-    jw_key(w, STR("cluster"));
-    jw_object(w);
+    jw_key_object(w, STR("cluster"));
     if (cluster->name.n)
         jw_kv(w, STR("name"), cluster->name);
-    jw_key(w, STR("peers"));
-    jw_array(w);
+    jw_key_array(w, STR("peers"));
     for (size_t i = 0; i < cluster->peers_count; i++) {
         jw_object(w);
         jw_kv(w, STR("address"), cluster->peers[i].address);
@@ -75,22 +69,18 @@ static void write_cluster(struct json_writer *w, const struct api_cluster *clust
 static void status_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
-    struct buf body = { 0 }, text = { 0 };
+    struct buf text = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_object(&w);
     write_cluster(&w, &q->cluster);
-    jw_key(&w, STR("config"));
-    jw_object(&w);
+    jw_key_object(&w, STR("config"));
     if (c->config)
         config_dump(c->config, &text);
     jw_kv(&w, STR("original"), buf_view(&text));
     jw_object_end(&w);
-    buf_reset(&text);
-    rfc3339_write_ms(&text, c->api->backend.started);
-    jw_kv(&w, STR("uptime"), buf_view(&text));
-    jw_key(&w, STR("versionInfo"));
-    jw_object(&w);
+    api_write_time(&w, STR("uptime"), c->api->backend.started);
+    jw_key_object(&w, STR("versionInfo"));
     jw_kv(&w, STR("branch"), STR("HEAD"));
     jw_kv(&w, STR("buildDate"), STR_EMPTY);
     jw_kv(&w, STR("buildUser"), STR_EMPTY);
@@ -99,10 +89,8 @@ static void status_done(struct api_ask *q)
     jw_kv(&w, STR("version"), c->api->version);
     jw_object_end(&w);
     jw_object_end(&w);
-    buf_byte(&body, '\n');
-    api_answer_json(c, 200, buf_view(&body));
     buf_deinit(&text);
-    buf_deinit(&body);
+    api_body_end(c);
 }
 
 static void get_status(struct api_call *c)
@@ -272,14 +260,11 @@ static bool sends_json(struct api_call *c)
 void api_answer_no_silence(struct api_call *c)
 {
     struct str id = http_route_param(&c->route, STR("silenceID"));
-    if (uuid_valid(id)) {
+    struct arena *a = c->req->arena;
+    if (uuid_valid(id))
         api_answer_empty(c, 404);
-        return;
-    }
-    struct buf quoted = { 0 };
-    go_quote(&quoted, id);
-    refuse(c, 422, 601, arena_printf(c->req->arena, "silenceID in path must be of type uuid: %.*s", STR_ARG(buf_view(&quoted))));
-    buf_deinit(&quoted);
+    else
+        refuse(c, 422, 601, arena_printf(a, "silenceID in path must be of type uuid: %s", api_quoted(a, id)));
 }
 
 static struct str upper(struct arena *a, struct str s)
@@ -303,18 +288,13 @@ void api_v2_handle(struct api_call *c, struct str asked)
     }
     cross_origin(c->req, c->res);
     enum http_route_result found = http_route_exact(HTTP_ROUTES(routes), upper(a, c->req->method), path, a, &c->route);
-    if (found == HTTP_ROUTE_NOT_FOUND) {
-        refuse(c, 404, 404, arena_printf(a, "path /api/v2%.*s was not found", STR_ARG(asked)));
-        return;
-    }
-    if (found != HTTP_ROUTE_FOUND) {
-        refuse_method(c);
-        return;
-    }
-    const struct api_route *r = api_call_route(c);
     bool has_body = c->req->body.n > 0; /* its type is then offered for the answer, too: Accept does not matter */
-    if (!has_body && !accepts_json(c->req))
+    if (found == HTTP_ROUTE_NOT_FOUND)
+        refuse(c, 404, 404, arena_printf(a, "path /api/v2%.*s was not found", STR_ARG(asked)));
+    else if (found != HTTP_ROUTE_FOUND)
+        refuse_method(c);
+    else if (!has_body && !accepts_json(c->req))
         refuse(c, 406, 406, STR("unsupported media type requested, only [application/json] are available"));
     else if (!has_body || sends_json(c))
-        r->handle(c);
+        api_call_route(c)->handle(c);
 }

@@ -19,16 +19,14 @@ void listing_end(void *arg)
 {
     struct listing *l = arg;
     matchers_deinit(&l->filters);
-    api_receiver_filter_deinit(&l->receivers);
+    regex_release(l->receiver);
+    matchers_deinit(&l->receiver_labels);
     arena_deinit(&l->labels);
     buf_deinit(&l->ends_at.text);
     buf_deinit(&l->starts_at.text);
     buf_deinit(&l->updated_at.text);
-    if (l->receivers.config)
-        config_release(l->receivers.config);
-    if (l->view)
-        dispatch_view_release(l->view);
-    l->view = NULL;
+    config_release(l->config);
+    dispatch_view_release(l->view);
 }
 
 /* ---- which ones ---- */
@@ -177,12 +175,22 @@ static void pick_groups(struct listing *l)
     l->groups_count = shown;
 }
 
+static bool receiver_passes(const struct listing *l, struct str name)
+{
+    if (l->receiver && !regex_match(l->receiver, name))
+        return false;
+    if (l->receiver_labels.n == 0)
+        return true;
+    const struct config_receiver *r = l->config ? config_receiver_find(l->config, name) : NULL;
+    return r && matchers_match(&l->receiver_labels, r->labels);
+}
+
 void listing_prepare(struct listing *l)
 {
     size_t routes = l->view ? route_tree_count(l->view->routes) : 0;
     bool *passes = arena_alloc_array(l->arena, routes, sizeof *passes);
     for (size_t i = 0; i < routes; i++)
-        passes[i] = api_receiver_passes(&l->receivers, route_tree_at(l->view->routes, i)->receiver);
+        passes[i] = receiver_passes(l, route_tree_at(l->view->routes, i)->receiver);
     l->route_passes = passes;
     if (l->view && l->groups_wanted)
         pick_groups(l);
@@ -296,8 +304,7 @@ static bool write_group(struct listing *l, const struct listed_group *g, size_t 
     struct json_writer *w = &l->json;
     if (!l->inside_group) {
         jw_object(w);
-        jw_key(w, STR("alerts"));
-        jw_array(w);
+        jw_key_array(w, STR("alerts"));
         l->inside_group = true;
         l->alert_at = 0;
     }
@@ -307,8 +314,7 @@ static bool write_group(struct listing *l, const struct listed_group *g, size_t 
         return false;
     l->inside_group = false;
     jw_array_end(w);
-    jw_key(w, STR("labels"));
-    labels_write_json(w, g->row->labels);
+    api_write_labels(w, STR("labels"), g->row->labels);
     jw_key(w, STR("receiver"));
     write_receiver_name(w, g->row->route->receiver);
     jw_key(w, STR("routeLabels"));
@@ -361,16 +367,32 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
 
 static void view_done(struct api_ask *q)
 {
-    struct api_call *c = q->user;
     struct listing *l = q->state;
-    if (!q->ok) {
-        listing_end(l);
-        api_answer_string(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, err_text(&q->err));
+    if (!api_ask_ok(q, 500, listing_end))
         return;
-    }
     l->view = q->view;
     l->now = q->now;
-    api_answer_pull(c, listing_pull, l, listing_end);
+    api_answer_pull(q->user, listing_pull, l, listing_end);
+}
+
+bool listing_take_groups(struct listing *l, struct api_ask *q, void (*end)(void *state))
+{
+    if (q->ok && !q->view)
+        q->ok = err_set(&q->err, ERR_UNAVAILABLE, "the dispatcher has not loaded yet");
+    if (!api_ask_ok(q, 503, end))
+        return false;
+    l->view = q->view;
+    l->now = q->now;
+    return true;
+}
+
+static bool read_receivers(struct api_call *c, struct listing *l, struct err *err)
+{
+    struct str name = http_param_last(&c->params, STR("receiver"));
+    if (name.n && !(l->receiver = regex_compile(name, REGEX_ANCHORED, err)))
+        return err_wrap(err, "failed to parse receiver param");
+    return api_param_matchers(c, STR("receiver_matchers"), &l->receiver_labels, err) ||
+           err_wrap(err, "failed to parse receiver_matchers param");
 }
 
 bool listing_begin(struct api_call *c, struct listing *l)
@@ -383,16 +405,11 @@ bool listing_begin(struct api_call *c, struct listing *l)
     l->silenced = api_param_bool(c, STR("silenced"), true);
     l->inhibited = api_param_bool(c, STR("inhibited"), true);
     l->muted = api_param_bool(c, STR("muted"), true);
-    if (!api_param_matchers(c, STR("filter"), &l->filters, &err) ||
-        !api_receiver_filter_init(c, &l->receivers, &err)) {
-        l->receivers.config = NULL;
-        listing_end(l);
-        api_answer_string(c, 400, err_text(&err));
-        return false;
-    }
-    if (c->config)
-        l->receivers.config = config_retain(c->config);
-    return true;
+    l->config = c->config ? config_retain(c->config) : NULL;
+    if (api_param_matchers(c, STR("filter"), &l->filters, &err) && read_receivers(c, l, &err))
+        return true;
+    listing_end(l);
+    return api_answer_bad(c, err_text(&err));
 }
 
 static void list(struct api_call *c, bool groups)

@@ -66,8 +66,7 @@ static bool write_troubles(struct json_writer *w, const struct api_ask *q, const
         tells ? n->trouble : STR_EMPTY,
         n->self ? unmet_trouble(q) : STR_EMPTY,
     };
-    jw_key(w, STR("troubles"));
-    jw_array(w);
+    jw_key_array(w, STR("troubles"));
     for (size_t i = 0; i < ARRAY_LEN(troubles); i++) {
         if (troubles[i].n)
             jw_str(w, troubles[i]);
@@ -77,28 +76,20 @@ static bool write_troubles(struct json_writer *w, const struct api_ask *q, const
     return any;
 }
 
-static void write_number(struct json_writer *w, const char *key, int64_t v)
-{
-    jw_key(w, str_c(key));
-    jw_i64(w, v);
-}
-
 static bool write_node(struct json_writer *w, const struct api_ask *q, const struct api_node *n, uint64_t config, uint64_t silences)
 {
     jw_object(w);
     jw_kv(w, STR("name"), n->name);
     jw_kv(w, STR("address"), n->address);
-    jw_key(w, STR("self"));
-    jw_bool(w, n->self);
-    jw_key(w, STR("here"));
-    jw_bool(w, n->here);
+    jw_kv_bool(w, STR("self"), n->self);
+    jw_kv_bool(w, STR("here"), n->here);
     if (n->tocsin) {
         jw_kv(w, STR("version"), n->version);
         jw_kv(w, STR("configuration"), arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
-        write_number(w, "silences", (int64_t)n->silences_count);
-        write_number(w, "alerts", (int64_t)n->alerts_count);
-        write_number(w, "clockMilliseconds", n->clock_ms);
-        write_number(w, "heardMilliseconds", n->heard_ms);
+        jw_kv_u64(w, STR("silences"), n->silences_count);
+        jw_kv_u64(w, STR("alerts"), n->alerts_count);
+        jw_kv_i64(w, STR("clockMilliseconds"), n->clock_ms);
+        jw_kv_i64(w, STR("heardMilliseconds"), n->heard_ms);
     }
     bool any = write_troubles(w, q, n, config, silences);
     jw_object_end(w);
@@ -108,28 +99,21 @@ static bool write_node(struct json_writer *w, const struct api_ask *q, const str
 static void cluster_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
-    struct buf body = { 0 };
     struct json_writer w;
     bool agree = true;
-    if (!q->ok) {
-        api_answer_string(c, 503, err_text(&q->err));
+    if (!api_ask_ok(q, 503, NULL))
         return;
-    }
     uint64_t config = usual(q, config_of), silences = usual(q, silences_of);
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_object(&w);
     jw_kv(&w, STR("status"), q->cluster.status);
-    jw_key(&w, STR("replicas"));
-    jw_array(&w);
+    jw_key_array(&w, STR("replicas"));
     for (size_t i = 0; i < q->nodes_count; i++)
         agree &= !write_node(&w, q, &q->nodes[i], config, silences);
     jw_array_end(&w);
-    jw_key(&w, STR("agree"));
-    jw_bool(&w, agree);
+    jw_kv_bool(&w, STR("agree"), agree);
     jw_object_end(&w);
-    buf_byte(&body, '\n');
-    api_answer_json(c, 200, buf_view(&body));
-    buf_deinit(&body);
+    api_body_end(c);
 }
 
 void api_get_cluster(struct api_call *c)

@@ -23,12 +23,6 @@ static bool fires(const struct counts *s, const struct dispatch_alert_row *row)
     return row->held || wire_time_cmp(row->ends_at, s->l.now) >= 0;
 }
 
-static void write_count(struct json_writer *w, struct str key, size_t n)
-{
-    jw_key(w, key);
-    jw_i64(w, (int64_t)n);
-}
-
 /* ---- routes ---- */
 
 struct route_count {
@@ -64,22 +58,19 @@ static void write_routes(struct counts *s)
     count_routes(s, counts);
     for (size_t i = s->l.filters.n ? route_tree_match(tree, listing_filter_labels(&s->l), taken, n) : 0; i-- > 0;)
         counts[taken[i]].taken = true;
-    jw_key(w, STR("routes"));
-    jw_array(w);
+    jw_key_array(w, STR("routes"));
     for (size_t i = 0; i < n; i++, buf_reset(&text)) {
         const struct route *r = route_tree_at(tree, i);
         jw_object(w);
         if (r->parent)
-            write_count(w, STR("parent"), r->parent->index);
+            jw_kv_u64(w, STR("parent"), r->parent->index);
         matchers_write(&text, &r->matchers);
         jw_kv(w, STR("matchers"), buf_view(&text));
         jw_kv(w, STR("receiver"), r->receiver);
-        jw_key(w, STR("continue"));
-        jw_bool(w, r->continues);
-        write_count(w, STR("own"), counts[i].own);
-        write_count(w, STR("all"), counts[i].all);
-        jw_key(w, STR("taken"));
-        jw_bool(w, counts[i].taken);
+        jw_kv_bool(w, STR("continue"), r->continues);
+        jw_kv_u64(w, STR("own"), counts[i].own);
+        jw_kv_u64(w, STR("all"), counts[i].all);
+        jw_kv_bool(w, STR("taken"), counts[i].taken);
         jw_object_end(w);
     }
     jw_array_end(w);
@@ -122,7 +113,7 @@ static void write_mutes(struct counts *s)
         }
     }
     for (size_t cursor = 0; (m = map_next(&muters, &cursor)) != NULL;)
-        write_count(&s->l.json, m->id, m->count);
+        jw_kv_u64(&s->l.json, m->id, m->count);
     buf_deinit(&source);
     map_deinit(&muters);
 }
@@ -210,8 +201,7 @@ static void write_day(struct counts *s)
     }
     count_the_past(&d, s->history);
     for (size_t cursor = 0; (b = map64_next(&d.wanted, &cursor)) != NULL;) {
-        jw_key(&s->l.json, b->id);
-        jw_array(&s->l.json);
+        jw_key_array(&s->l.json, b->id);
         for (size_t i = 0; i < HOURS; i++)
             jw_i64(&s->l.json, b->hours[i]);
         jw_array_end(&s->l.json);
@@ -224,64 +214,57 @@ static void write_day(struct counts *s)
 
 /* ---- requests ---- */
 
+static void counts_end(void *counts)
+{
+    struct counts *s = counts;
+    history_view_free(s->history);
+    listing_end(&s->l);
+}
+
 static void view_came(struct api_ask *q)
 {
     struct counts *s = q->state;
-    struct buf body = { 0 };
-    if (q->ok && q->view) {
-        s->l.view = q->view;
-        s->l.now = q->now;
-        json_writer_init(&s->l.json, &body);
-        jw_object(&s->l.json);
-        s->write(s);
-        jw_object_end(&s->l.json);
-        buf_byte(&body, '\n');
-    }
-    history_view_free(s->history);
-    listing_end(&s->l);
-    if (body.n)
-        api_answer_tagged(q->user, buf_view(&body));
-    else
-        api_answer_string(q->user, 503, q->ok ? STR("the dispatcher has not loaded yet") : err_text(&q->err));
-    buf_deinit(&body);
+    if (!listing_take_groups(&s->l, q, counts_end))
+        return;
+    api_body_begin(q->user, &s->l.json);
+    jw_object(&s->l.json);
+    s->write(s);
+    jw_object_end(&s->l.json);
+    counts_end(s);
+    api_body_end_tagged(q->user);
 }
 
 static void history_came(struct api_ask *q)
 {
     struct counts *s = q->state;
-    if (!q->ok) {
-        view_came(q);
+    if (!api_ask_ok(q, 503, counts_end))
         return;
-    }
     s->history = q->history;
     api_ask(q->user, API_GROUPS, view_came);
 }
 
-/* False: answered. */
-static bool begin(struct api_call *c, void (*write)(struct counts *s))
+static void ask(struct api_call *c, enum api_question first, void (*write)(struct counts *s))
 {
     struct counts *s = ARENA_NEW(c->req->arena, struct counts);
     s->write = write;
     s->ids = http_param_get(&c->params, STR("ids"));
     c->ask.state = s;
     c->ask.takes_long = true;
-    return listing_begin(c, &s->l);
+    if (listing_begin(c, &s->l))
+        api_ask(c, first, first == API_HISTORY ? history_came : view_came);
 }
 
 void api_get_routes(struct api_call *c)
 {
-    if (begin(c, write_routes))
-        api_ask(c, API_GROUPS, view_came);
+    ask(c, API_GROUPS, write_routes);
 }
 
 void api_get_mutes(struct api_call *c)
 {
-    if (begin(c, write_mutes))
-        api_ask(c, API_GROUPS, view_came);
+    ask(c, API_GROUPS, write_mutes);
 }
 
 void api_get_day(struct api_call *c)
 {
-    if (begin(c, write_day))
-        api_ask(c, API_HISTORY, history_came);
+    ask(c, API_HISTORY, write_day);
 }

@@ -11,7 +11,6 @@
 #include "json/writer.h"
 
 #define LIMIT_DEFAULT 100
-#define LIMIT_MAX     5000
 #define SKEW_MS       60000 /* events of other replicas stand where they were heard, with the time of their clocks */
 
 static const struct {
@@ -126,7 +125,7 @@ static bool labels_pass(const struct matchers *ms, const struct history_event *e
     for (size_t i = 0; ls.n && i < ms->n; i++) {
         if (e->receiver.n && !labels_has(ls, ms->v[i].name))
             continue;
-        if (!matchers_match(&(struct matchers){ .v = &ms->v[i], .n = 1 }, ls))
+        if (!matcher_matches(&ms->v[i], ls))
             return false;
         judged++;
     }
@@ -151,14 +150,11 @@ static void write_event(struct json_writer *w, const struct history_event *e, st
 {
     struct buf text = { 0 };
     jw_object(w);
-    api_datetime_write(&text, wire_time_from_ms(e->at), 0);
-    jw_kv(w, STR("at"), buf_view(&text));
+    api_write_time(w, STR("at"), wire_time_from_ms(e->at));
     jw_kv(w, STR("kind"), str_c(names[e->kind].kind));
-    buf_reset(&text);
     event_text(&text, e, ls);
     jw_kv(w, STR("text"), buf_view(&text));
-    jw_key(w, STR("ok"));
-    jw_bool(w, e->kind != HISTORY_REFUSED);
+    jw_kv_bool(w, STR("ok"), e->kind != HISTORY_REFUSED);
     if (e->kind == HISTORY_REFUSED)
         jw_kv(w, STR("error"), e->text);
     if (e->receiver.n) {
@@ -171,45 +167,33 @@ static void write_event(struct json_writer *w, const struct history_event *e, st
         jw_kv(w, STR("group"), e->group);
     if (e->node.n)
         jw_kv(w, STR("node"), e->node);
-    jw_key(w, STR("labels"));
-    labels_write_json(w, ls);
+    api_write_labels(w, STR("labels"), ls);
     jw_object_end(w);
     buf_deinit(&text);
 }
 
-static void events_end(struct events *ev)
+static void events_end(void *events)
 {
+    struct events *ev = events;
     map64_deinit(&ev->told);
     map64_deinit(&ev->wanted);
     map64_deinit(&ev->unwanted);
     matchers_deinit(&ev->filters);
 }
 
-/* False: answered. */
-static bool answered_ok(struct api_ask *q)
-{
-    if (q->ok)
-        return true;
-    events_end(q->state);
-    api_answer_string(q->user, 503, err_text(&q->err));
-    return false;
-}
-
 static void history_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
     struct events *ev = q->state;
-    struct buf body = { 0 };
     struct json_writer w;
     struct arena a;
     struct history_event e;
-    if (!answered_ok(q))
+    if (!api_ask_ok(q, 503, events_end))
         return;
     arena_init(&a, ARENA_NO_LIMIT);
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_object(&w);
-    jw_key(&w, STR("events"));
-    jw_array(&w);
+    jw_key_array(&w, STR("events"));
     for (int64_t n = 0; n < ev->limit && history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS; arena_reset(&a)) {
         if (!passes(ev, &e))
             continue;
@@ -221,12 +205,10 @@ static void history_done(struct api_ask *q)
     }
     jw_array_end(&w);
     jw_object_end(&w);
-    buf_byte(&body, '\n');
     history_view_free(q->history);
     events_end(ev);
     arena_deinit(&a);
-    api_answer_tagged(c, buf_view(&body));
-    buf_deinit(&body);
+    api_body_end_tagged(c);
 }
 
 /* A walk of its own, since an alert's labels are older than its notifications. */
@@ -235,7 +217,7 @@ static void sort_alerts(struct api_ask *q)
     struct events *ev = q->state;
     struct arena a;
     struct history_event e;
-    if (!answered_ok(q))
+    if (!api_ask_ok(q, 503, events_end))
         return;
     for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a))
         if (e.labels.n)
@@ -245,43 +227,31 @@ static void sort_alerts(struct api_ask *q)
     api_ask(q->user, API_HISTORY, history_done);
 }
 
-static bool read_time(struct api_call *c, struct str name, int64_t fallback, int64_t *ms)
+static bool read_time(struct api_call *c, struct str name, int64_t *ms)
 {
     struct str text = http_param_get(&c->params, name);
     struct wire_time t;
-    *ms = fallback;
     if (text.n == 0)
         return true;
-    if (rfc3339_parse(text, &t, NULL)) {
-        *ms = wire_time_to_ms(t);
-        return true;
-    }
-    api_answer_string(c, 400, arena_printf(c->req->arena, "%.*s: a time such as 2026-01-31T12:00:00Z", STR_ARG(name)));
-    return false;
+    if (!rfc3339_parse(text, &t, NULL))
+        return api_answer_bad(c, arena_printf(c->req->arena, "%.*s: a time such as 2026-01-31T12:00:00Z", STR_ARG(name)));
+    *ms = wire_time_to_ms(t);
+    return true;
 }
 
 void api_get_events(struct api_call *c)
 {
     struct events *ev = ARENA_NEW(c->req->arena, struct events);
-    struct str limit = http_param_get(&c->params, STR("limit"));
-    struct err err = { 0 };
     ev->kind = http_param_get(&c->params, STR("kind"));
     ev->receiver = http_param_get(&c->params, STR("receiver"));
     ev->latest = api_param_bool(c, STR("latest"), false);
     ev->failed = api_param_bool(c, STR("failed"), false);
     ev->limit = LIMIT_DEFAULT;
-    if (limit.n && (!num_parse_i64(limit, 10, &ev->limit) || ev->limit < 1 || ev->limit > LIMIT_MAX)) {
-        api_answer_string(c, 400, STR("limit: a number from 1 to 5000"));
+    ev->to = INT64_MAX;
+    if (!listing_param_limit(c, &ev->limit) || !read_time(c, STR("from"), &ev->from) || !read_time(c, STR("to"), &ev->to) ||
+        !listing_param_id(c, STR("fingerprint"), &ev->alert) || !listing_param_id(c, STR("group"), &ev->group) ||
+        !api_param_filter(c, &ev->filters))
         return;
-    }
-    if (!read_time(c, STR("from"), 0, &ev->from) || !read_time(c, STR("to"), INT64_MAX, &ev->to))
-        return;
-    if (!listing_param_id(c, STR("fingerprint"), &ev->alert) || !listing_param_id(c, STR("group"), &ev->group))
-        return;
-    if (!api_param_matchers(c, STR("filter"), &ev->filters, &err)) {
-        api_answer_string(c, 400, err_text(&err));
-        return;
-    }
     c->ask.state = ev;
     c->ask.takes_long = true;
     api_ask(c, API_HISTORY, ev->filters.n ? sort_alerts : history_done);

@@ -8,34 +8,23 @@
 
 #define PIECE_BYTES (48 * 1024)
 
-static void write_time(struct json_writer *w, struct str key, struct wire_time t)
-{
-    jw_key(w, key);
-    buf_byte(w->out, '"');
-    rfc3339_write_ms(w->out, t);
-    buf_byte(w->out, '"');
-    w->need_comma = true;
-}
-
 static void write_silence(struct json_writer *w, const struct silence *s, struct wire_time now)
 {
     jw_object(w);
     jw_kv(w, STR("id"), s->id);
-    jw_key(w, STR("status"));
-    jw_object(w);
+    jw_key_object(w, STR("status"));
     jw_kv(w, STR("state"), silence_state_text(silence_state_at(s, now)));
     jw_object_end(w);
-    write_time(w, STR("updatedAt"), s->updated_at);
+    api_write_time(w, STR("updatedAt"), s->updated_at);
     if (s->annotations.n) {
-        jw_key(w, STR("annotations"));
-        labels_write_json(w, s->annotations);
+        api_write_labels(w, STR("annotations"), s->annotations);
     }
     jw_kv(w, STR("comment"), s->comment);
     jw_kv(w, STR("createdBy"), s->created_by);
-    write_time(w, STR("endsAt"), s->ends_at);
+    api_write_time(w, STR("endsAt"), s->ends_at);
     jw_key(w, STR("matchers"));
     matchers_write_json(w, s->sets_count ? s->sets[0].v : NULL, s->sets_count ? s->sets[0].n : 0);
-    write_time(w, STR("startsAt"), s->starts_at);
+    api_write_time(w, STR("startsAt"), s->starts_at);
     jw_object_end(w);
 }
 
@@ -64,9 +53,7 @@ static void listing_end(void *arg)
 {
     struct listing *l = arg;
     matchers_deinit(&l->filters);
-    if (l->view)
-        silence_view_release(l->view);
-    l->view = NULL;
+    silence_view_release(l->view);
 }
 
 static bool listed(const struct listing *l, const struct silence *s)
@@ -108,11 +95,8 @@ static void list_done(struct api_ask *q)
     struct listing *l = q->state;
     l->view = q->silences;
     l->now = q->now;
-    if (!q->ok) {
-        listing_end(l);
-        api_answer_string(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, err_text(&q->err));
+    if (!api_ask_ok(q, 500, listing_end))
         return;
-    }
     for (size_t i = 0; i < l->view->n; i++)
         if (l->view->v[i]->sets_count > 1 && listed(l, l->view->v[i])) {
             const struct silence *s = silence_retain(l->view->v[i]);
@@ -126,18 +110,14 @@ static void list_done(struct api_ask *q)
 
 void api_get_silences(struct api_call *c)
 {
-    struct err err = { 0 };
     struct listing *l = ARENA_NEW(c->req->arena, struct listing);
     l->arena = c->req->arena;
     l->wanted[SILENCE_ACTIVE] = api_param_bool(c, STR("active"), true);
     l->wanted[SILENCE_PENDING] = api_param_bool(c, STR("pending"), true);
     l->wanted[SILENCE_EXPIRED] = api_param_bool(c, STR("expired"), true);
-    if (!api_param_matchers(c, STR("filter"), &l->filters, &err)) {
-        api_answer_string(c, 400, err_text(&err));
-        return;
-    }
     c->ask.state = l;
-    api_ask(c, API_SILENCES, list_done);
+    if (api_param_filter(c, &l->filters))
+        api_ask(c, API_SILENCES, list_done);
 }
 
 /* ---- one ---- */
@@ -145,24 +125,20 @@ void api_get_silences(struct api_call *c)
 static void get_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
-    if (!q->ok) {
-        if (q->err.code == ERR_NOT_FOUND)
-            api_answer_no_silence(c);
-        else
-            api_answer_string(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500, err_text(&q->err));
+    if (!q->ok && q->err.code == ERR_NOT_FOUND) {
+        api_answer_no_silence(c);
         return;
     }
+    if (!api_ask_ok(q, 500, NULL))
+        return;
     const struct silence *s = q->silence; /* the question is gone once the call is answered */
     if (s->sets_count > 1) {
         answer_many_sets(c, s);
     } else {
-        struct buf body = { 0 };
         struct json_writer w;
-        json_writer_init(&w, &body);
+        api_body_begin(c, &w);
         write_silence(&w, s, q->now);
-        buf_byte(&body, '\n');
-        api_answer_json(c, 200, buf_view(&body));
-        buf_deinit(&body);
+        api_body_end(c);
     }
     silence_release(s);
 }

@@ -22,7 +22,7 @@
 
 #define EXAMPLES       3
 #define ALERTS_DEFAULT 200
-#define ALERTS_MAX     5000
+#define LIMIT_MAX      5000
 #define BY_MAX         16
 #define WORDS_MAX      16
 #define SEVERITIES_MAX 16
@@ -43,19 +43,19 @@ struct sum_group {
 };
 struct summary {
     struct listing l;
-    void (*done)(struct summary *s, struct api_call *c);
+    void (*write)(struct summary *s, struct json_writer *w); /* the members of the answer */
     struct silence_view *silences;
     struct map acks; /* silences that are acknowledgements, by id */
     bool acknowledged; /* they are shown */
     struct str words[WORDS_MAX]; /* each is in a label or an annotation */
     size_t words_count;
-    struct str *by;
+    struct str by[BY_MAX];
     size_t by_count;
     bool custom;
     uint64_t wanted_group, wanted_alert; /* 0: all */
-    size_t limit;
+    int64_t limit;
     struct sum_group *groups;
-    size_t groups_count;
+    size_t groups_count, groups_capacity;
     size_t totals[STATES]; /* of alerts that pass, whatever states are shown */
 };
 
@@ -116,10 +116,10 @@ static void group_add(struct sum_group *g, uint32_t row, enum state s)
     g->states[s]++;
 }
 
-static struct sum_group *new_group(struct summary *s, size_t *capacity)
+static struct sum_group *new_group(struct summary *s, struct sum_group g)
 {
-    MEM_RESERVE(s->groups, *capacity, s->groups_count + 1);
-    s->groups[s->groups_count] = (struct sum_group){ 0 };
+    MEM_RESERVE(s->groups, s->groups_capacity, s->groups_count + 1);
+    s->groups[s->groups_count] = g;
     return &s->groups[s->groups_count++];
 }
 
@@ -134,85 +134,54 @@ static void count_total(struct summary *s, uint8_t *seen, uint32_t row, enum sta
     seen[row] = (uint8_t)(state + 1);
 }
 
-static void groups_of_routes(struct summary *s, uint8_t *seen)
+static struct sum_group *group_of_route(struct summary *s, const struct dispatch_group_row *row)
 {
-    const struct dispatch_view *v = s->l.view;
-    size_t capacity = 0;
-    for (size_t i = 0; i < v->groups_count; i++) {
-        const struct dispatch_group_row *row = &v->groups[i];
-        struct sum_group *g = NULL;
-        for (size_t k = 0; s->l.route_passes[row->route->index] && k < row->alerts_count; k++) {
-            uint32_t at = row->alerts[k];
-            if (!concerns(s, &v->alerts[at]))
-                continue;
-            enum state state = state_of(s, &v->alerts[at], row);
-            count_total(s, seen, at, state);
-            if (!shown(s, state))
-                continue;
-            if (!g) {
-                g = new_group(s, &capacity);
-                g->id = listing_group_id(row->key, row->route->receiver);
-                g->labels = row->labels;
-                g->receiver = row->route->receiver;
-                g->row = row;
-            }
-            group_add(g, at, state);
-        }
-    }
+    struct str receiver = row->route->receiver;
+    if (s->groups_count && s->groups[s->groups_count - 1].row == row)
+        return &s->groups[s->groups_count - 1];
+    return new_group(s, (struct sum_group){ .id = listing_group_id(row->key, receiver), .labels = row->labels, .receiver = receiver, .row = row });
 }
 
-static struct labels labels_by(struct summary *s, const struct alert *a)
+/* known: id -> index + 1 */
+static struct sum_group *group_by_labels(struct summary *s, struct map64 *known, const struct alert *a, struct str receiver)
 {
     struct label *v = arena_alloc_array(s->l.arena, s->by_count, sizeof *v);
     for (size_t i = 0; i < s->by_count; i++)
         v[i] = (struct label){ s->by[i], alert_label_value(a, s->by[i]) };
-    return labels_normalize(v, s->by_count);
+    struct labels ls = labels_normalize(v, s->by_count);
+    uint64_t id = labels_fingerprint(ls) | 1;
+    size_t index = (size_t)(uintptr_t)map64_get(known, id);
+    if (index)
+        return &s->groups[index - 1];
+    map64_put(known, id, (void *)(uintptr_t)(s->groups_count + 1));
+    return new_group(s, (struct sum_group){ .id = id, .labels = ls, .receiver = receiver });
 }
 
-static void groups_by_labels(struct summary *s, uint8_t *seen)
+static void sum_up(struct summary *s)
 {
     const struct dispatch_view *v = s->l.view;
-    struct map64 known = { 0 }; /* id -> index + 1 */
-    size_t capacity = 0;
+    uint8_t *seen = arena_alloc_array(s->l.arena, v->alerts_count, sizeof *seen);
+    struct map64 known = { 0 };
+    listing_prepare(&s->l);
     for (size_t i = 0; i < v->groups_count; i++) {
         const struct dispatch_group_row *row = &v->groups[i];
         for (size_t k = 0; s->l.route_passes[row->route->index] && k < row->alerts_count; k++) {
             uint32_t at = row->alerts[k];
-            if (seen[at] || !concerns(s, &v->alerts[at]))
+            if ((s->custom && seen[at]) || !concerns(s, &v->alerts[at]))
                 continue;
             enum state state = state_of(s, &v->alerts[at], row);
             count_total(s, seen, at, state);
-            if (!shown(s, state))
-                continue;
-            struct labels ls = labels_by(s, v->alerts[at].alert);
-            uint64_t id = labels_fingerprint(ls) | 1;
-            size_t index = (size_t)(uintptr_t)map64_get(&known, id);
-            if (index == 0) {
-                struct sum_group *g = new_group(s, &capacity);
-                g->id = id;
-                g->labels = ls;
-                g->receiver = row->route->receiver;
-                index = s->groups_count;
-                map64_put(&known, id, (void *)(uintptr_t)index);
-            }
-            group_add(&s->groups[index - 1], at, state);
+            if (shown(s, state))
+                group_add(s->custom ? group_by_labels(s, &known, v->alerts[at].alert, row->route->receiver) : group_of_route(s, row),
+                          at, state);
         }
     }
     map64_deinit(&known);
 }
 
-static void sum_up(struct summary *s)
+static void summary_end(void *summary)
 {
-    uint8_t *seen = arena_alloc_array(s->l.arena, s->l.view->alerts_count, sizeof *seen);
-    listing_prepare(&s->l);
-    if (s->custom)
-        groups_by_labels(s, seen);
-    else
-        groups_of_routes(s, seen);
-}
-
-static void summary_end(struct summary *s)
-{
+    struct summary *s = summary;
     for (size_t i = 0; i < s->groups_count; i++)
         mem_free(s->groups[i].alerts);
     mem_free(s->groups);
@@ -226,7 +195,6 @@ static void summary_end(struct summary *s)
 struct tally { /* of one name */
     struct str name, value;
     size_t present, distinct;
-    bool one_value;
 };
 
 static void tally_pair(struct map *names, struct map64 *pairs, struct arena *a, const struct label *l)
@@ -234,11 +202,10 @@ static void tally_pair(struct map *names, struct map64 *pairs, struct arena *a, 
     struct tally *t = map_get(names, l->name);
     if (!t) {
         t = ARENA_NEW(a, struct tally);
-        *t = (struct tally){ l->name, l->value, 0, 0, true };
+        *t = (struct tally){ l->name, l->value, 0, 0 };
         map_put(names, t->name, t);
     }
     t->present++;
-    t->one_value = t->one_value && str_eq(t->value, l->value);
     uint64_t pair = str_hash(l->value, str_hash(l->name, 0)) | 1;
     t->distinct += map64_put(pairs, pair, t) == NULL;
 }
@@ -268,20 +235,16 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
     while ((v[n] = map_next(&names, &cursor)) != NULL)
         n++;
     qsort(v, n, sizeof *v, by_name);
-    jw_key(w, str_c(key));
-    jw_object(w);
+    jw_key_object(w, str_c(key));
     for (size_t i = 0; i < n; i++)
-        if (v[i]->one_value && v[i]->present == g->alerts_count && (annotations || !labels_has(g->labels, v[i]->name)))
+        if (v[i]->distinct == 1 && v[i]->present == g->alerts_count && (annotations || !labels_has(g->labels, v[i]->name)))
             jw_kv(w, v[i]->name, v[i]->value);
     jw_object_end(w);
     if (varying) {
-        jw_key(w, str_c(varying));
-        jw_object(w);
+        jw_key_object(w, str_c(varying));
         for (size_t i = 0; i < n; i++)
-            if (!v[i]->one_value || v[i]->present != g->alerts_count) {
-                jw_key(w, v[i]->name);
-                jw_i64(w, (int64_t)(v[i]->distinct + (v[i]->present != g->alerts_count)));
-            }
+            if (v[i]->distinct > 1 || v[i]->present != g->alerts_count)
+                jw_kv_u64(w, v[i]->name, v[i]->distinct + (v[i]->present != g->alerts_count));
         jw_object_end(w);
     }
     map_deinit(&names);
@@ -291,27 +254,15 @@ static void write_shared(struct summary *s, const struct sum_group *g, bool anno
 
 static void write_states(struct json_writer *w, const char *key, const size_t *states)
 {
-    jw_key(w, str_c(key));
-    jw_object(w);
-    for (size_t i = 0; i < STATES; i++) {
-        jw_key(w, str_c(state_names[i]));
-        jw_i64(w, (int64_t)states[i]);
-    }
+    jw_key_object(w, str_c(key));
+    for (size_t i = 0; i < STATES; i++)
+        jw_kv_u64(w, str_c(state_names[i]), states[i]);
     jw_object_end(w);
-}
-
-static void write_id(struct json_writer *w, uint64_t id)
-{
-    struct buf text = { 0 };
-    fingerprint_write(&text, id);
-    jw_kv(w, STR("id"), buf_view(&text));
-    buf_deinit(&text);
 }
 
 static void write_alerts(struct summary *s, const struct sum_group *g, const char *key, size_t limit)
 {
-    jw_key(&s->l.json, str_c(key));
-    jw_array(&s->l.json);
+    jw_key_array(&s->l.json, str_c(key));
     for (size_t i = 0; i < g->alerts_count && i < limit; i++)
         listing_write_alert(&s->l, g->alerts[i], NULL);
     jw_array_end(&s->l.json);
@@ -321,8 +272,7 @@ static void write_alerts(struct summary *s, const struct sum_group *g, const cha
 static void write_severities(struct summary *s, const struct sum_group *g)
 {
     struct map seen = { 0 };
-    jw_key(&s->l.json, STR("severities"));
-    jw_array(&s->l.json);
+    jw_key_array(&s->l.json, STR("severities"));
     for (size_t i = 0; i < g->alerts_count && seen.count < SEVERITIES_MAX; i++) {
         struct str value = alert_label_value(s->l.view->alerts[g->alerts[i]].alert, STR("severity"));
         if (value.n && !map_get(&seen, value)) {
@@ -338,37 +288,31 @@ static void write_group(struct summary *s, const struct sum_group *g)
 {
     struct json_writer *w = &s->l.json;
     struct wire_time since = s->l.view->alerts[g->alerts[0]].alert->starts_at;
-    struct buf text = { 0 };
     for (size_t i = 1; i < g->alerts_count; i++) {
         struct wire_time t = s->l.view->alerts[g->alerts[i]].alert->starts_at;
         since = wire_time_cmp(t, since) < 0 ? t : since;
     }
     jw_object(w);
-    write_id(w, g->id);
+    jw_kv(w, STR("id"), arena_printf(s->l.arena, "%016llx", (unsigned long long)g->id));
     jw_kv(w, STR("receiver"), g->receiver);
-    jw_key(w, STR("labels"));
-    labels_write_json(w, g->labels);
+    api_write_labels(w, STR("labels"), g->labels);
     write_shared(s, g, false, "common", "varying");
     write_shared(s, g, true, "annotations", NULL);
-    jw_key(w, STR("count"));
-    jw_i64(w, (int64_t)g->alerts_count);
+    jw_kv_i64(w, STR("count"), (int64_t)g->alerts_count);
     write_states(w, "states", g->states);
     write_severities(s, g);
-    api_datetime_write(&text, since, 0);
-    jw_kv(w, STR("since"), buf_view(&text));
+    api_write_time(w, STR("since"), since);
     write_alerts(s, g, "examples", EXAMPLES);
     jw_object_end(w);
-    buf_deinit(&text);
 }
 
 static void write_receivers(struct summary *s)
 {
     struct json_writer *w = &s->l.json;
-    jw_key(w, STR("receivers"));
-    jw_array(w);
-    for (size_t i = 0; s->l.receivers.config && i < s->l.receivers.config->receivers_count; i++)
-        if (s->l.receivers.config->receivers[i].used)
-            jw_str(w, s->l.receivers.config->receivers[i].name);
+    jw_key_array(w, STR("receivers"));
+    for (size_t i = 0; s->l.config && i < s->l.config->receivers_count; i++)
+        if (s->l.config->receivers[i].used)
+            jw_str(w, s->l.config->receivers[i].name);
     jw_array_end(w);
 }
 
@@ -377,8 +321,7 @@ static void write_acks(struct summary *s)
 {
     struct json_writer *w = &s->l.json;
     const struct silence *ack;
-    jw_key(w, STR("acks"));
-    jw_object(w);
+    jw_key_object(w, STR("acks"));
     for (size_t cursor = 0; (ack = map_next(&s->acks, &cursor)) != NULL;)
         if (silence_state_at(ack, s->l.now) == SILENCE_ACTIVE)
             jw_kv(w, ack->id, ack->created_by);
@@ -387,109 +330,73 @@ static void write_acks(struct summary *s)
 
 /* ---- requests ---- */
 
-static void begin(struct summary *s, struct buf *body)
+static void answer_groups(struct summary *s, struct json_writer *w)
 {
-    json_writer_init(&s->l.json, body);
-    jw_object(&s->l.json);
-}
-
-static void finish(struct summary *s, struct api_call *c, struct buf *body)
-{
-    jw_object_end(&s->l.json);
-    buf_byte(body, '\n');
-    summary_end(s);
-    api_answer_tagged(c, buf_view(body));
-    buf_deinit(body);
-}
-
-static void answer_groups(struct summary *s, struct api_call *c)
-{
-    struct buf body = { 0 };
-    begin(s, &body);
-    jw_key(&s->l.json, STR("groups"));
-    jw_array(&s->l.json);
+    jw_key_array(w, STR("groups"));
     for (size_t i = 0; i < s->groups_count; i++)
         write_group(s, &s->groups[i]);
-    jw_array_end(&s->l.json);
-    write_states(&s->l.json, "totals", s->totals);
+    jw_array_end(w);
+    write_states(w, "totals", s->totals);
     write_receivers(s);
     write_acks(s);
-    finish(s, c, &body);
 }
 
-static void answer_alerts(struct summary *s, struct api_call *c)
+static void answer_alerts(struct summary *s, struct json_writer *w)
 {
-    struct buf body = { 0 };
     struct sum_group none = { 0 }, *g = &none;
     for (size_t i = 0; i < s->groups_count; i++)
         if (s->groups[i].id == s->wanted_group)
             g = &s->groups[i];
-    begin(s, &body);
-    write_alerts(s, g, "alerts", s->limit);
-    jw_key(&s->l.json, STR("total"));
-    jw_i64(&s->l.json, (int64_t)g->alerts_count);
+    write_alerts(s, g, "alerts", (size_t)s->limit);
+    jw_kv_u64(w, STR("total"), g->alerts_count);
     write_acks(s);
-    finish(s, c, &body);
 }
 
-static void answer_match(struct summary *s, struct api_call *c)
+static void answer_match(struct summary *s, struct json_writer *w)
 {
-    struct buf body = { 0 };
-    begin(s, &body);
-    jw_key(&s->l.json, STR("count"));
-    jw_i64(&s->l.json, (int64_t)(s->totals[ACTIVE] + s->totals[INHIBITED] + s->totals[MUTED]));
-    write_states(&s->l.json, "states", s->totals);
-    jw_key(&s->l.json, STR("already"));
-    jw_i64(&s->l.json, (int64_t)(s->totals[SILENCED] + s->totals[ACKNOWLEDGED]));
-    jw_key(&s->l.json, STR("groups"));
-    jw_array(&s->l.json);
+    jw_kv_u64(w, STR("count"), s->totals[ACTIVE] + s->totals[INHIBITED] + s->totals[MUTED]);
+    write_states(w, "states", s->totals);
+    jw_kv_u64(w, STR("already"), s->totals[SILENCED] + s->totals[ACKNOWLEDGED]);
+    jw_key_array(w, STR("groups"));
     for (size_t i = 0; i < s->groups_count; i++) {
-        jw_object(&s->l.json);
-        jw_kv(&s->l.json, STR("name"), labels_get(s->groups[i].labels, STR("alertname")));
-        jw_key(&s->l.json, STR("count"));
-        jw_i64(&s->l.json, (int64_t)s->groups[i].alerts_count);
-        jw_object_end(&s->l.json);
+        jw_object(w);
+        jw_kv(w, STR("name"), labels_get(s->groups[i].labels, STR("alertname")));
+        jw_kv_u64(w, STR("count"), s->groups[i].alerts_count);
+        jw_object_end(w);
     }
-    jw_array_end(&s->l.json);
-    finish(s, c, &body);
-}
-
-static void refuse(struct summary *s, struct api_ask *q)
-{
-    summary_end(s);
-    api_answer_string(q->user, q->err.code == ERR_UNAVAILABLE ? 503 : 500, err_text(&q->err));
+    jw_array_end(w);
 }
 
 static void silences_came(struct api_ask *q)
 {
     struct summary *s = q->state;
-    if (!q->ok) {
-        refuse(s, q);
+    if (!api_ask_ok(q, 500, summary_end))
         return;
-    }
     s->silences = q->silences;
     find_acks(s);
     if (s->l.view)
         sum_up(s);
-    s->done(s, q->user);
+    api_body_begin(q->user, &s->l.json);
+    jw_object(&s->l.json);
+    s->write(s, &s->l.json);
+    jw_object_end(&s->l.json);
+    summary_end(s);
+    api_body_end_tagged(q->user);
 }
 
 static void view_came(struct api_ask *q)
 {
     struct summary *s = q->state;
-    if (!q->ok) {
-        refuse(s, q);
+    if (!api_ask_ok(q, 500, summary_end))
         return;
-    }
     s->l.view = q->view;
     s->l.now = q->now;
     api_ask(q->user, API_SILENCES, silences_came);
 }
 
-static void ask(struct api_call *c, struct summary *s, void (*done)(struct summary *s, struct api_call *c))
+static void ask(struct api_call *c, struct summary *s, void (*write)(struct summary *s, struct json_writer *w))
 {
-    s->l.groups_wanted = false; /* selected here, not by listing_prepare() */
-    s->done = done;
+    s->write = write;
     s->acknowledged = api_param_bool(c, STR("acknowledged"), true);
     struct str rest = http_param_get(&c->params, STR("words")), one;
     while (str_split(&rest, ' ', &one) && s->words_count < WORDS_MAX)
@@ -505,7 +412,6 @@ static void read_by(struct api_call *c, struct summary *s)
 {
     struct str rest = http_param_get(&c->params, STR("by")), one;
     s->custom = http_param_has(&c->params, STR("by"));
-    s->by = arena_alloc_array(c->req->arena, BY_MAX, sizeof *s->by);
     while (str_split(&rest, ',', &one) && s->by_count < BY_MAX)
         if (str_trim(one).n)
             s->by[s->by_count++] = str_trim(one);
@@ -536,69 +442,55 @@ struct labels listing_filter_labels(struct listing *l)
 bool listing_parse_id(struct str text, uint64_t *id)
 {
     *id = 0;
-    for (size_t i = 0; i < text.n; i++) {
-        int digit = ascii_xdigit_value(text.p[i]);
-        if (digit < 0 || i == FINGERPRINT_TEXT)
-            return false;
-        *id = *id << 4 | (uint64_t)digit;
-    }
-    return text.n > 0;
+    return text.n <= FINGERPRINT_TEXT && num_parse_u64(text, 16, id);
 }
 
 bool listing_param_id(struct api_call *c, struct str name, uint64_t *id)
 {
     struct str text = http_param_get(&c->params, name);
-    if (listing_parse_id(text, id) || text.n == 0)
-        return true;
-    api_answer_string(c, 400, arena_printf(c->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
-    return false;
+    return listing_parse_id(text, id) || text.n == 0 ||
+           api_answer_bad(c, arena_printf(c->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
+}
+
+bool listing_param_limit(struct api_call *c, int64_t *limit)
+{
+    struct str text = http_param_get(&c->params, STR("limit"));
+    return text.n == 0 || (num_parse_i64(text, 10, limit) && *limit >= 1 && *limit <= LIMIT_MAX) ||
+           api_answer_bad(c, STR("limit: a number from 1 to 5000"));
 }
 
 void api_get_group_alerts(struct api_call *c)
 {
     struct summary *s = ARENA_NEW(c->req->arena, struct summary);
-    int64_t limit = ALERTS_DEFAULT;
-    struct str text = http_param_get(&c->params, STR("limit"));
-    if (!listing_parse_id(http_param_get(&c->params, STR("group")), &s->wanted_group)) {
-        api_answer_string(c, 400, STR("group: the id of a group, as /api/v2/tocsin/groups has it"));
-        return;
-    }
-    if (text.n && (!num_parse_i64(text, 10, &limit) || limit < 1 || limit > ALERTS_MAX)) {
-        api_answer_string(c, 400, STR("limit: a number from 1 to 5000"));
-        return;
-    }
-    s->limit = (size_t)limit;
+    s->limit = ALERTS_DEFAULT;
     read_by(c, s);
-    ask(c, s, answer_alerts);
+    if (!listing_parse_id(http_param_get(&c->params, STR("group")), &s->wanted_group))
+        api_answer_bad(c, STR("group: the id of a group, as /api/v2/tocsin/groups has it"));
+    else if (listing_param_limit(c, &s->limit))
+        ask(c, s, answer_alerts);
 }
 
 void api_get_match(struct api_call *c)
 {
     struct summary *s = ARENA_NEW(c->req->arena, struct summary);
-    if (!http_param_has(&c->params, STR("filter"))) {
-        api_answer_string(c, 400, STR("filter: at least one matcher"));
-        return;
-    }
     s->custom = true;
-    s->by = ARENA_NEW(c->req->arena, struct str);
-    *s->by = STR("alertname");
-    s->by_count = 1;
-    ask(c, s, answer_match);
+    s->by[s->by_count++] = STR("alertname");
+    if (http_param_has(&c->params, STR("filter")))
+        ask(c, s, answer_match);
+    else
+        api_answer_bad(c, STR("filter: at least one matcher"));
 }
 
 void api_get_session(struct api_call *c)
 {
-    struct buf body = { 0 };
     struct json_writer w;
     struct str user = c->user, password;
     if (!user.n && !http_basic_parse(c->req->arena, http_request_header(c->req, STR("Authorization")), &user, &password))
         user = STR_EMPTY;
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_object(&w);
-    jw_key(&w, STR("alerts"));
-    jw_bool(&w, c->api != NULL);
-    jw_key(&w, STR("metrics"));
-    jw_bool(&w, c->v1 != NULL);
+    jw_kv_bool(&w, STR("alerts"), c->api != NULL);
+    jw_kv_bool(&w, STR("metrics"), c->v1 != NULL);
     jw_kv(&w, STR("version"), STR(TOCSIN_VERSION));
     jw_key(&w, STR("user"));
     if (user.n)
@@ -606,16 +498,13 @@ void api_get_session(struct api_call *c)
     else
         jw_null(&w);
     jw_object_end(&w);
-    buf_byte(&body, '\n');
-    api_answer_json(c, 200, buf_view(&body));
-    buf_deinit(&body);
+    api_body_end(c);
 }
 
 void api_get_flags(struct api_call *c)
 {
-    struct buf body = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &body);
+    api_body_begin(c, &w);
     jw_array(&w);
     for (size_t i = 0; i < c->api->flags_count; i++) {
         jw_object(&w);
@@ -625,7 +514,5 @@ void api_get_flags(struct api_call *c)
         jw_object_end(&w);
     }
     jw_array_end(&w);
-    buf_byte(&body, '\n');
-    api_answer_tagged(c, buf_view(&body));
-    buf_deinit(&body);
+    api_body_end_tagged(c);
 }

@@ -71,15 +71,6 @@ static void say_time(struct buf *b, const char *before, wall_ms t)
     api_datetime_write(b, wire_time_from_ms(t), 0);
 }
 
-/* Moves the text into the request's arena. */
-static struct str keep(struct why *w, struct buf *text)
-{
-    struct str kept = arena_str(w->l.arena, buf_view(text));
-    buf_deinit(text);
-    *text = (struct buf){ 0 };
-    return kept;
-}
-
 static const struct dispatch_alert_row *row_of(const struct dispatch_view *v, fingerprint fp)
 {
     for (size_t i = 0; i < v->alerts_count; i++)
@@ -111,7 +102,7 @@ static bool would_inhibit(const struct inhibit_rule *r, struct labels source, st
 /* The inhibitor knows only of alerts that are there. */
 static const struct dispatch_alert_row *source_for(struct why *w, struct labels target)
 {
-    const struct config *config = w->l.receivers.config;
+    const struct config *config = w->l.config;
     for (size_t r = 0; config && r < config->inhibit_rules_count; r++) {
         struct inhibit_rule rule = inhibit_rule_of(&config->inhibit_rules[r]);
         if (!matchers_match(&rule.target, target))
@@ -141,7 +132,7 @@ static struct str muting(struct why *w, const struct subject *s)
         labels_write(&text, alert_labels(source->alert, w->l.arena));
         buf_c(&text, " fires");
     }
-    return keep(w, &text);
+    return arena_str_take(w->l.arena, &text);
 }
 
 static const struct notify_window *window_at(const struct notify_window *windows, size_t n, struct wire_time t)
@@ -162,7 +153,7 @@ static struct str closing(struct why *w, const struct route *r)
     else if (!window_at(r->active, r->active_count, w->l.now))
         for (size_t i = 0; i < r->active_count; i++)
             buf_printf(&text, "%s%.*s", i ? " or " : "active only during the time interval ", STR_ARG(r->active[i].name));
-    return keep(w, &text);
+    return arena_str_take(w->l.arena, &text);
 }
 
 /* ---- who is meant, and where it goes ---- */
@@ -199,12 +190,12 @@ static void way_init(struct why *w, struct way *way, const struct route *route, 
     way->ask = (struct api_way){ .alert = labels_nflog_hash(ls), .route = route, .group = route_group_labels(a, route, ls),
                                  .logged = arena_alloc_array(a, r->n, sizeof(struct api_logged)), .logged_count = r->n };
     route_group_key_write(&key, route, way->ask.group);
-    way->key = keep(w, &key);
+    way->key = arena_str_take(w->l.arena, &key);
     way->closed = closing(w, route);
     way->said = arena_alloc_array(a, r->n, sizeof *way->said);
     for (size_t i = 0; i < r->n; i++) {
         nflog_key_write(&key, way->key, &(struct nflog_receiver){ r->name, str_c(r->v[i].name), r->v[i].idx });
-        way->ask.logged[i].key = keep(w, &key);
+        way->ask.logged[i].key = arena_str_take(w->l.arena, &key);
         way->said[i] = (struct said){ .group = way->key, .name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name), r->v[i].name, r->v[i].idx),
                                       .route = route, .logged = &way->ask.logged[i], .no_resolved = !r->v[i].send_resolved };
     }
@@ -618,8 +609,7 @@ static void write_way(struct why *w, const struct subject *s, const struct way *
     if (way->ask.logged_count == 0)
         buf_c(text, "; the receiver has no integration");
     step_begin(out, "route", way->closed.n || way->ask.logged_count == 0 ? STOPS : PASSES, text);
-    jw_key(out, STR("route"));
-    jw_u64(out, r->index);
+    jw_kv_u64(out, STR("route"), r->index);
     jw_object_end(out);
     labels_write(text, way->ask.group);
     buf_c(text, "; waits ");
@@ -642,10 +632,8 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
     say_answer(w, s, &text);
     jw_kv(out, STR("answer"), str_trim(buf_view(&text)));
     buf_reset(&text);
-    jw_key(out, STR("labels"));
-    labels_write_json(out, s->labels);
-    jw_key(out, STR("steps"));
-    jw_array(out);
+    api_write_labels(out, STR("labels"), s->labels);
+    jw_key_array(out, STR("steps"));
     if (s->row) {
         bool ahead = wire_time_cmp(s->row->alert->starts_at, w->l.now) > 0;
         say_time(&text, ahead ? "though its sender says that it begins only " : "since ", wire_time_to_ms(s->row->alert->starts_at));
@@ -689,46 +677,38 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
 
 /* ---- requests ---- */
 
-static void why_end(struct why *w)
+static void why_end(void *why)
 {
+    struct why *w = why;
     silence_view_release(w->silences);
     listing_end(&w->l);
-}
-
-/* False: answered. */
-static bool answered_ok(struct api_ask *q)
-{
-    if (q->ok)
-        return true;
-    why_end(q->state);
-    api_answer_string(q->user, 503, err_text(&q->err));
-    return false;
 }
 
 static void history_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
     struct why *w = q->state;
-    struct buf body = { 0 };
     struct json_writer out;
-    if (!answered_ok(q))
+    if (!api_ask_ok(q, 503, why_end))
         return;
     read_notifications(w, q->history);
     history_view_free(q->history);
-    json_writer_init(&out, &body);
+    api_body_begin(c, &out);
     jw_array(&out);
     for (size_t i = 0; i < w->subjects_count; i++)
         write_subject(w, &w->subjects[i], &out);
     jw_array_end(&out);
-    buf_byte(&body, '\n');
     why_end(w);
-    api_answer_tagged(c, buf_view(&body));
-    buf_deinit(&body);
+    api_body_end_tagged(c);
 }
 
-static void ask_of_ways(struct api_ask *q)
+static void past_done(struct api_ask *q)
 {
     struct why *w = q->state;
+    if (!api_ask_ok(q, 503, why_end))
+        return;
+    read_lives(w, q->history);
+    history_view_free(q->history);
     q->ways = arena_alloc_array(w->l.arena, ALERTS_MAX * WAYS_MAX, sizeof(struct api_way *));
     for (struct subject *s = w->subjects; s < w->subjects + w->subjects_count; s++) {
         s->muted = muting(w, s);
@@ -739,19 +719,10 @@ static void ask_of_ways(struct api_ask *q)
     api_ask(q->user, API_HISTORY, history_done);
 }
 
-static void past_done(struct api_ask *q)
-{
-    if (!answered_ok(q))
-        return;
-    read_lives(q->state, q->history);
-    history_view_free(q->history);
-    ask_of_ways(q);
-}
-
 static void silences_done(struct api_ask *q)
 {
     struct why *w = q->state;
-    if (!answered_ok(q))
+    if (!api_ask_ok(q, 503, why_end))
         return;
     w->silences = q->silences;
     api_ask(q->user, API_HISTORY, past_done);
@@ -761,15 +732,8 @@ static void groups_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
     struct why *w = q->state;
-    if (!answered_ok(q))
+    if (!listing_take_groups(&w->l, q, why_end))
         return;
-    if (!q->view) {
-        why_end(w);
-        api_answer_string(c, 503, STR("the dispatcher has not loaded yet"));
-        return;
-    }
-    w->l.view = q->view;
-    w->l.now = q->now;
     find_subjects(c, w);
     api_ask(c, API_SILENCES, silences_done);
 }
@@ -777,14 +741,10 @@ static void groups_done(struct api_ask *q)
 void api_get_why(struct api_call *c)
 {
     struct why *w = ARENA_NEW(c->req->arena, struct why);
-    if (!http_param_has(&c->params, STR("filter"))) {
-        api_answer_string(c, 400, STR("filter: the labels of an alert, as matchers"));
-        return;
-    }
-    if (!listing_param_id(c, STR("fingerprint"), &w->wanted))
-        return;
     c->ask.state = w;
     c->ask.takes_long = true;
-    if (listing_begin(c, &w->l))
+    if (!http_param_has(&c->params, STR("filter")))
+        api_answer_bad(c, STR("filter: the labels of an alert, as matchers"));
+    else if (listing_param_id(c, STR("fingerprint"), &w->wanted) && listing_begin(c, &w->l))
         api_ask(c, API_GROUPS, groups_done);
 }

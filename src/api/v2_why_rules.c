@@ -21,7 +21,7 @@ struct search {
 /* True: these are the labels that are asked for, and the caller says what holds them up. */
 static bool take(struct search *s, enum nearness nearness, struct labels ls)
 {
-    const struct config *config = s->l->receivers.config;
+    const struct config *config = s->l->config;
     const struct alerting_config *alerting = &config->prometheus.alerting;
     struct labels external = config->global.prometheus.external;
     struct alert_spec made = { .labels = ls }, sent;
@@ -79,13 +79,11 @@ static void on_rule(void *arg, const struct rule_view *r)
 struct why_rule why_rule_find(const struct api_call *c, struct listing *l)
 {
     struct search s = { .l = l, .asked = listing_filter_labels(l) };
-    struct rule_list *groups = c->v1 && c->v1->rules && l->receivers.config ? c->v1->rules(c->v1->rules_arg) : NULL;
+    struct rule_list *groups = c->v1 && c->v1->rules && l->config ? c->v1->rules(c->v1->rules_arg) : NULL;
     for (size_t i = 0; groups && i < groups->n; i++)
         rule_group_read(groups->v[i], &(struct rule_reader){ .arg = &s, .rule = on_rule });
     rule_list_release(groups);
     if (s.dropped)
         buf_c(&s.words, "; alert_relabel_configs drop such an alert");
-    struct why_rule found = { s.nearness == NO_RULE ? s.asked : s.labels, arena_str(l->arena, buf_view(&s.words)), s.nearness == HOLDS };
-    buf_deinit(&s.words);
-    return found;
+    return (struct why_rule){ s.nearness == NO_RULE ? s.asked : s.labels, arena_str_take(l->arena, &s.words), s.nearness == HOLDS };
 }

@@ -37,19 +37,9 @@ static void work_delete(struct api_call *c)
 
 void v1_delete_series(struct api_call *c)
 {
-    struct matchers *sets;
-    size_t n;
-    int64_t mint, maxt;
-    if (!admin_open(c) || !v1_form_valid(c))
-        return;
-    if (!http_param_has(&c->params, STR("match[]")))
-        v1_bad(c, "no match[] parameter provided");
-    else if (v1_time_param(c, "start", API_TIME_MIN, &mint) && v1_time_param(c, "end", API_TIME_MAX, &maxt) &&
-             v1_any_match_params(c, &sets, &n)) {
-        c->job->mint = mint;
-        c->job->maxt = maxt;
+    if (admin_open(c) && v1_has_match(c) && v1_time_param(c, "start", API_TIME_MIN, &v1_job(c)->mint) &&
+        v1_time_param(c, "end", API_TIME_MAX, &c->job->maxt) && v1_match_params(c, V1_MATCH_ANY))
         v1_run_upkeep(c, work_delete);
-    }
 }
 
 static void work_snapshot(struct api_call *c)

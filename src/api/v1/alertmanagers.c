@@ -2,8 +2,7 @@
 
 static void write_urls(struct json_writer *w, struct str key, const struct str *urls, size_t n)
 {
-    jw_key(w, key);
-    jw_array(w);
+    jw_key_array(w, key);
     for (size_t i = 0; i < n; i++) {
         jw_object(w);
         jw_kv(w, STR("url"), urls[i]);

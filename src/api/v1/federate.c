@@ -42,7 +42,7 @@ static void take_newest(struct newest_list *all, struct arena *keep, struct labe
 static bool gather(struct api_call *c, struct querier *q, struct newest_list *all, struct err *err)
 {
     struct columns columns = { 0 };
-    const size_t max = c->v1->memory_max_bytes ? c->v1->memory_max_bytes : PROMQL_MEMORY_MAX;
+    const size_t max = v1_memory_max(c);
     bool ok = true;
     for (size_t i = 0; ok && i < c->job->sets_count; i++) {
         struct series_set *set;
@@ -50,12 +50,9 @@ static bool gather(struct api_call *c, struct querier *q, struct newest_list *al
         ok = querier_select(q, &c->job->sets[i], NULL, &set, err);
         while (ok && (ok = series_set_next(set, &s, err)) && s) {
             columns_reset(&columns);
-            if (atomic_load_explicit(&c->job->stop, memory_order_relaxed))
-                ok = err_set(err, ERR_TIMEOUT, "query timed out in query execution");
-            else if (q->arena->used_bytes > max)
-                ok = err_set(err, ERR_LIMIT, "more than %zu bytes of series; use narrower selectors", max);
-            else
-                ok = series_read(s, q->mint, q->maxt, &columns, err);
+            ok = v1_goes_on(c, err) &&
+                 (q->arena->used_bytes <= max || err_set(err, ERR_LIMIT, "more than %zu bytes of series; use narrower selectors", max)) &&
+                 series_read(s, q->mint, q->maxt, &columns, err);
             if (ok)
                 take_newest(all, q->arena, s->labels, &columns);
         }
@@ -143,29 +140,27 @@ static void work_federate(struct api_call *c)
     if (ok)
         api_finish(c);
     else
-        api_answer_error(c, 500, arena_str(c->req->arena, err_text(&err)));
+        api_answer_error(c, 500, err_text(&err));
 }
 
 void api_v1_federate(struct api_call *c)
 {
     struct api_v1_job *j = v1_job(c);
-    const struct http_params *ps = &c->params;
+    const struct str_list texts = http_param_all(c->req->arena, &c->params, STR("match[]"));
     struct err err = { 0 };
     if (c->v1->is_agent) {
         api_answer_error(c, 500, STR("unsupported operation with WAL-only storage"));
         return;
     }
-    if (ps->fault.n) {
-        api_answer_error(c, 400, arena_printf(c->req->arena, "error parsing form values: %.*s", STR_ARG(ps->fault)));
+    if (c->params.fault.n) {
+        api_answer_error(c, 400, arena_printf(c->req->arena, "error parsing form values: %.*s", STR_ARG(c->params.fault)));
         return;
     }
     size_t effort = 0;
-    j->sets = arena_alloc_array(c->req->arena, ps->n + 1, sizeof *j->sets);
-    for (size_t i = 0; i < ps->n; i++) {
-        if (!str_eq(ps->v[i].name, STR("match[]")))
-            continue;
-        if (!v1_add_selector(c, ps->v[i].value, &effort, &err)) {
-            api_answer_error(c, 400, arena_str(c->req->arena, err_text(&err)));
+    j->sets = arena_alloc_array(c->req->arena, texts.n, sizeof *j->sets);
+    for (size_t i = 0; i < texts.n; i++) {
+        if (!v1_add_selector(c, texts.v[i], &effort, &err)) {
+            api_answer_error(c, 400, err_text(&err));
             return;
         }
         if (j->sets[j->sets_count - 1].n == 0) /* {} asks for nothing */

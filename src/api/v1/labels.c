@@ -16,31 +16,26 @@ static void keep_warnings(struct api_call *c, const struct querier *q)
     c->job->warnings = (struct str_list){ v, w.n };
 }
 
-/* Lists of several selectors as one: sorted, unique, copied out of the querier. */
-static bool list_of_labels(struct api_call *c, struct arena *scratch, struct querier *q, struct strs *all, struct err *err)
+/* Lists of several selectors as one: sorted, unique, copied out of the querier; one more than the limit at most. */
+static bool list_of_labels(struct api_call *c, struct querier *q, struct strs *out, struct err *err)
 {
-    size_t rounds = c->job->sets_count ? c->job->sets_count : 1;
-    for (size_t i = 0; i < rounds; i++) {
-        struct strs part = { 0 };
-        const struct matchers *ms = c->job->sets_count ? &c->job->sets[i] : NULL;
-        size_t limit = c->job->limit ? c->job->limit + 1 : 0;
-        bool ok = c->job->label.p ? querier_label_values(q, c->job->label, ms, limit, &part, err)
-                             : querier_label_names(q, ms, limit, &part, err);
-        if (!ok)
+    const struct api_v1_job *j = c->job;
+    struct strs all = { 0 }, part;
+    size_t limit = j->limit ? j->limit + 1 : 0, capacity = 0;
+    for (size_t i = 0; i == 0 || i < j->sets_count; i++) {
+        const struct matchers *ms = j->sets_count ? &j->sets[i] : NULL;
+        if (!(j->label.p ? querier_label_values(q, j->label, ms, limit, &part, err) : querier_label_names(q, ms, limit, &part, err)))
             return false;
-        struct str *v = arena_alloc_array(scratch, all->n + part.n + 1, sizeof *v);
-        if (all->n)
-            memcpy(v, all->v, all->n * sizeof *v);
-        if (part.n)
-            memcpy(v + all->n, part.v, part.n * sizeof *v);
-        size_t n = all->n + part.n, k = 0;
-        if (rounds > 1 && n)
-            str_sort(v, n);
-        for (size_t x = 0; x < n; x++)
-            if (x == 0 || !str_eq(v[x], v[k - 1]))
-                v[k++] = v[x];
-        *all = (struct strs){ v, k };
+        ARENA_RESERVE(q->arena, all.v, capacity, all.n + part.n);
+        for (size_t k = 0; k < part.n; k++)
+            all.v[all.n++] = part.v[k];
     }
+    if (j->sets_count > 1)
+        str_sort(all.v, all.n);
+    *out = (struct strs){ arena_alloc_array(c->req->arena, limit && limit < all.n ? limit : all.n, sizeof *out->v), 0 };
+    for (size_t i = 0; i < all.n && (limit == 0 || out->n < limit); i++)
+        if (i == 0 || !str_eq(all.v[i], all.v[i - 1]))
+            out->v[out->n++] = arena_str(c->req->arena, all.v[i]);
     return true;
 }
 
@@ -53,20 +48,15 @@ static void work_labels(struct api_call *c)
     arena_init(&scratch, ARENA_NO_LIMIT);
     bool ok = storage_querier(c->job->storage, &scratch, c->job->mint, c->job->maxt, &q, &err);
     if (ok) {
-        ok = list_of_labels(c, &scratch, q, &all, &err);
-        bool truncated = ok && c->job->limit && all.n > c->job->limit;
-        if (truncated)
-            all.n = c->job->limit;
-        struct str *v = arena_alloc_array(c->req->arena, all.n + 1, sizeof *v);
-        for (size_t i = 0; i < all.n; i++)
-            v[i] = arena_str(c->req->arena, all.v[i]);
+        ok = list_of_labels(c, q, &all, &err);
         keep_warnings(c, q);
         querier_close(q);
-        if (ok)
-            v1_answer_strs(c, (struct strs){ v, all.n }, truncated);
     }
     arena_deinit(&scratch);
-    if (!ok)
+    bool truncated = c->job->limit && all.n > c->job->limit;
+    if (ok)
+        v1_answer_strs(c, (struct strs){ all.v, all.n - truncated }, truncated);
+    else
         v1_storage_error(c, &err);
 }
 
@@ -79,7 +69,7 @@ static bool metadata_params(struct api_call *c)
 
 void v1_labels(struct api_call *c)
 {
-    if (metadata_params(c) && v1_plain_match_params(c, &v1_job(c)->sets, &v1_job(c)->sets_count))
+    if (metadata_params(c) && v1_match_params(c, V1_MATCH_PLAIN))
         v1_run(c, work_labels);
 }
 
@@ -118,25 +108,16 @@ void v1_label_values(struct api_call *c)
 {
     struct str name = unescape_name(c->req->arena, http_route_param(&c->route, STR("name")));
     v1_job(c)->label = name;
-    if (label_name_is_utf8(name)) {
+    if (label_name_is_utf8(name))
         v1_labels(c);
-        return;
-    }
-    struct buf q = { 0 };
-    go_quote(&q, name);
-    v1_bad(c, "invalid label name: %.*s", STR_ARG(buf_view(&q)));
-    buf_deinit(&q);
+    else
+        v1_bad(c, "invalid label name: %s", api_quoted(c->req->arena, name));
 }
 
 static int labels_order(const void *a, const void *b)
 {
     const struct labels *x = a, *y = b;
     return labels_cmp_prometheus(*x, *y);
-}
-
-static size_t memory_max(const struct api_call *c)
-{
-    return c->v1->memory_max_bytes ? c->v1->memory_max_bytes : PROMQL_MEMORY_MAX;
 }
 
 struct series_list {
@@ -149,20 +130,15 @@ static bool list_of_series(struct api_call *c, struct querier *q, struct arena *
         const struct select_hints hints = { .limit = c->job->limit ? c->job->limit + 1 : 0, .function = STR("series") };
         struct series_set *set;
         struct series *s;
-        if (!querier_select(q, &c->job->sets[i], &hints, &set, err))
-            return false;
-        for (;;) {
-            if (!series_set_next(set, &s, err))
-                return false;
-            if (!s)
-                break;
-            if (atomic_load_explicit(&c->job->stop, memory_order_relaxed))
-                return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
-            if (keep->used_bytes > memory_max(c))
-                return err_set(err, ERR_LIMIT, "more than %zu bytes of series; use limit or narrower selectors", memory_max(c));
+        bool ok = querier_select(q, &c->job->sets[i], &hints, &set, err);
+        while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_goes_on(c, err))) {
+            if (keep->used_bytes > v1_memory_max(c))
+                return err_set(err, ERR_LIMIT, "more than %zu bytes of series; use limit or narrower selectors", v1_memory_max(c));
             MEM_RESERVE(all->v, all->capacity, all->n + 1);
             all->v[all->n++] = labels_copy(keep, s->labels);
         }
+        if (!ok)
+            return false;
     }
     if (all->n)
         qsort(all->v, all->n, sizeof *all->v, labels_order);
@@ -196,18 +172,13 @@ static void work_series(struct api_call *c)
     } else {
         arena_deinit(arena);
         mem_free(arena);
+        v1_storage_error(c, &err);
     }
     mem_free(all.v);
-    if (!ok)
-        v1_storage_error(c, &err);
 }
 
 void v1_series(struct api_call *c)
 {
-    if (!v1_form_valid(c))
-        return;
-    if (!http_param_has(&c->params, STR("match[]")))
-        v1_bad(c, "no match[] parameter provided");
-    else if (metadata_params(c) && v1_match_params(c, &v1_job(c)->sets, &v1_job(c)->sets_count))
+    if (v1_has_match(c) && metadata_params(c) && v1_match_params(c, V1_MATCH_SOME))
         v1_run(c, work_series);
 }

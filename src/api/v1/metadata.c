@@ -48,19 +48,13 @@ static void add_metadata(struct families *f, struct str name, const struct serie
         of = ARENA_NEW(f->arena, struct family);
         of->name = arena_str(f->arena, name);
         map_put(&f->by_name, of->name, of);
-        MEM_RESERVE(f->order, f->capacity, f->n + 1);
+        ARENA_RESERVE(f->arena, f->order, f->capacity, f->n + 1);
         f->order[f->n++] = of;
     }
     for (size_t i = 0; i < of->n; i++)
         if (of->rows[i].type == m->type && str_eq(of->rows[i].unit, m->unit) && str_eq(of->rows[i].help, m->help))
             return;
-    if (of->n == of->capacity) {
-        of->capacity = of->capacity ? of->capacity * 2 : 2;
-        struct series_metadata *rows = arena_alloc_array(f->arena, of->capacity, sizeof *rows);
-        if (of->n)
-            memcpy(rows, of->rows, of->n * sizeof *rows);
-        of->rows = rows;
-    }
+    ARENA_RESERVE(f->arena, of->rows, of->capacity, of->n + 1);
     of->rows[of->n++] = (struct series_metadata){ m->type, arena_str(f->arena, m->unit), arena_str(f->arena, m->help) };
 }
 
@@ -84,24 +78,19 @@ static bool collect_families(struct families *f, struct err *err)
     struct querier *q;
     struct series_set *set;
     struct series *s = NULL;
-    struct matchers ms = { 0 };
-    if (!promql_parse_selector(f->arena, STR("{__name__!=\"\"}"), &ms, err))
+    struct matcher named = { .op = MATCH_NE, .name = STR("__name__"), .value = STR_EMPTY };
+    const struct matchers ms = { &named, 1 };
+    const wall_ms now = wire_time_to_ms(c->now);
+    if (!storage_querier(c->v1->local, f->arena, now - METADATA_AGE_MS, now + METADATA_AGE_MS, &q, err))
         return false;
-    bool ok = storage_querier(c->v1->local, f->arena, wire_time_to_ms(c->now) - METADATA_AGE_MS, wire_time_to_ms(c->now) + METADATA_AGE_MS, &q, err);
-    if (ok) {
-        ok = querier_select(q, &ms, NULL, &set, err);
-        while (ok && (ok = series_set_next(set, &s, err)) && s) {
-            struct series_metadata m;
-            struct str name = labels_get(s->labels, STR("__name__"));
-            if (atomic_load_explicit(&c->job->stop, memory_order_relaxed))
-                ok = err_set(err, ERR_TIMEOUT, "query timed out in query execution");
-            else if (querier_metadata(q, s->labels, &m) &&
-                     (c->job->label.n == 0 || str_eq(family_name(name, m.type), c->job->label)))
-                add_metadata(f, family_name(name, m.type), &m);
-        }
-        querier_close(q);
+    bool ok = querier_select(q, &ms, NULL, &set, err);
+    while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_goes_on(c, err))) {
+        struct series_metadata m;
+        struct str name = labels_get(s->labels, STR("__name__"));
+        if (querier_metadata(q, s->labels, &m) && (c->job->label.n == 0 || str_eq(family_name(name, m.type), c->job->label)))
+            add_metadata(f, family_name(name, m.type), &m);
     }
-    matchers_deinit(&ms);
+    querier_close(q);
     return ok;
 }
 
@@ -113,14 +102,12 @@ static int family_order(const void *a, const void *b)
 
 static void answer_families(struct api_call *c, const struct families *f)
 {
-    struct buf json = { 0 };
     struct json_writer w;
-    json_writer_init(&w, &json);
+    v1_begin(c, &w);
     jw_object(&w);
     for (size_t i = 0; i < f->n && i < c->job->limit; i++) {
         const struct family *of = f->order[i];
-        jw_key(&w, of->name);
-        jw_array(&w);
+        jw_key_array(&w, of->name);
         for (size_t k = 0; k < of->n && (c->job->per_metric_limit <= 0 || (int64_t)k < c->job->per_metric_limit); k++) {
             jw_object(&w);
             jw_kv(&w, STR("type"), series_type_text(of->rows[k].type));
@@ -131,8 +118,7 @@ static void answer_families(struct api_call *c, const struct families *f)
         jw_array_end(&w);
     }
     jw_object_end(&w);
-    v1_answer(c, buf_view(&json), NULL);
-    buf_deinit(&json);
+    v1_end(c, &w);
 }
 
 static void work_metadata(struct api_call *c)
@@ -149,7 +135,6 @@ static void work_metadata(struct api_call *c)
     if (ok)
         answer_families(c, &f);
     map_deinit(&f.by_name);
-    mem_free(f.order);
     arena_deinit(&arena);
     if (!ok)
         v1_storage_error(c, &err);

@@ -3,31 +3,19 @@
 
 void v1_status_replay(struct api_call *c)
 {
-    const struct {
-        struct str key;
-        const _Atomic uint32_t *segment;
-    } rows[] = {
-        { STR("min"), &c->v1->replay->first },
-        { STR("max"), &c->v1->replay->last },
-        { STR("current"), &c->v1->replay->current },
-    };
     struct json_writer w;
     v1_begin(c, &w);
     jw_object(&w);
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        jw_key(&w, rows[i].key);
-        jw_u64(&w, atomic_load(rows[i].segment));
-    }
+    jw_kv_u64(&w, STR("min"), atomic_load(&c->v1->replay->first));
+    jw_kv_u64(&w, STR("max"), atomic_load(&c->v1->replay->last));
+    jw_kv_u64(&w, STR("current"), atomic_load(&c->v1->replay->current));
     jw_object_end(&w);
     v1_end(c, &w);
 }
 
 void v1_features(struct api_call *c)
 {
-    struct json_writer w;
-    v1_begin(c, &w);
-    jw_raw(&w, c->v1->features_json);
-    v1_end(c, &w);
+    v1_answer(c, c->v1->features_json, NULL);
 }
 
 static void write_notification(struct json_writer *w, struct str text, struct wire_time since)
@@ -35,8 +23,7 @@ static void write_notification(struct json_writer *w, struct str text, struct wi
     jw_object(w);
     jw_kv(w, STR("text"), text);
     jw_time(w, STR("date"), since);
-    jw_key(w, STR("active"));
-    jw_bool(w, true);
+    jw_kv_bool(w, STR("active"), true);
     jw_object_end(w);
 }
 

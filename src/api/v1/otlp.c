@@ -36,7 +36,7 @@ static void work(struct api_call *c)
     if (unpack(c, &plain, &message, &bytes, &err))
         receiver_write_otlp(c->v1->receiver, &s, c->req->arena, bytes, wire_time_to_ms(c->now), &answer);
     else
-        answer.text = arena_str(c->req->arena, err_text(&err));
+        answer.text = err_text(&err);
     buf_deinit(&plain);
     buf_deinit(&message);
     if (answer.status < 300)
@@ -58,5 +58,5 @@ void v1_otlp(struct api_call *c)
     else if (!(c->config = c->api->backend.config(c->api->backend.arg)))
         api_answer_error(c, 503, STR("Service Unavailable"));
     else
-        v1_run_write(c, work);
+        v1_run_on(c, API_V1_WRITES, work);
 }

@@ -7,13 +7,6 @@
 
 #define TIMEOUT_DEFAULT_MS 120000
 
-struct str v1_quoted(const struct api_call *c, struct str s)
-{
-    struct buf b = { 0 };
-    go_quote(&b, s);
-    return arena_str_take(c->req->arena, &b);
-}
-
 struct str v1_param(const struct api_call *c, const char *name)
 {
     return http_param_get(&c->params, str_c(name));
@@ -28,18 +21,16 @@ bool v1_time_param(struct api_call *c, const char *name, int64_t fallback, int64
 {
     struct str s = v1_param(c, name);
     *ms = fallback;
-    if (s.n == 0 || api_time_parse(s, ms))
-        return true;
-    struct str shown = v1_quoted(c, s);
-    return v1_bad(c, "invalid parameter \"%s\": invalid time value for '%s': cannot parse %.*s to a valid timestamp", name, name,
-                  STR_ARG(shown));
+    return s.n == 0 || api_time_parse(s, ms) ||
+           v1_bad(c, "invalid parameter \"%s\": invalid time value for '%s': cannot parse %s to a valid timestamp", name, name,
+                  api_quoted(c->req->arena, s));
 }
 
 bool v1_needed_time_param(struct api_call *c, const char *name, int64_t *ms)
 {
     struct str s = v1_param(c, name);
     return api_time_parse(s, ms) ||
-           v1_bad(c, "invalid parameter \"%s\": cannot parse %.*s to a valid timestamp", name, STR_ARG(v1_quoted(c, s)));
+           v1_bad(c, "invalid parameter \"%s\": cannot parse %s to a valid timestamp", name, api_quoted(c->req->arena, s));
 }
 
 bool v1_duration_param(struct api_call *c, const char *name, int64_t *ms)
@@ -56,19 +47,11 @@ bool v1_limit_param(struct api_call *c, size_t *limit)
     if (s.n == 0)
         return true;
     if (!num_parse_i64(s, 10, &v))
-        return v1_bad(c, "invalid parameter \"limit\": strconv.Atoi: parsing %.*s: invalid syntax", STR_ARG(v1_quoted(c, s)));
+        return v1_bad(c, "invalid parameter \"limit\": strconv.Atoi: parsing %s: invalid syntax", api_quoted(c->req->arena, s));
     if (v < 0)
         return v1_bad(c, "invalid parameter \"limit\": limit must be non-negative");
     *limit = (size_t)v;
     return true;
-}
-
-static bool wants_something(const struct matchers *ms)
-{
-    for (size_t i = 0; i < ms->n; i++)
-        if (!matcher_matches_value(&ms->v[i], STR_EMPTY))
-            return true;
-    return false;
 }
 
 bool v1_add_selector(struct api_call *c, struct str text, size_t *effort, struct err *err)
@@ -84,40 +67,26 @@ bool v1_add_selector(struct api_call *c, struct str text, size_t *effort, struct
     return true;
 }
 
-/* all: a set may match every series. */
-static bool match_params(struct api_call *c, const char *before_errors, bool all, struct matchers **sets, size_t *sets_count)
+bool v1_match_params(struct api_call *c, enum v1_match how)
 {
     struct api_v1_job *j = v1_job(c);
-    const struct http_params *ps = &c->params;
+    const struct str_list texts = http_param_all(c->req->arena, &c->params, STR("match[]"));
+    const char *before_errors = how == V1_MATCH_PLAIN ? "" : "invalid parameter \"match[]\": ";
+    struct err err = { 0 };
     size_t effort = 0;
-    j->sets = arena_alloc_array(c->req->arena, ps->n + 1, sizeof *j->sets);
-    for (size_t i = 0; i < ps->n; i++) {
-        struct err err = { 0 };
-        if (!str_eq(ps->v[i].name, STR("match[]")))
-            continue;
-        if (!v1_add_selector(c, ps->v[i].value, &effort, &err))
+    j->sets = arena_alloc_array(c->req->arena, texts.n, sizeof *j->sets);
+    for (size_t i = 0; i < texts.n; i++) {
+        if (!v1_add_selector(c, texts.v[i], &effort, &err))
             return v1_bad(c, "%s%s", before_errors, err.text);
-        if (!wants_something(&j->sets[j->sets_count - 1]) && !all)
+        if (how != V1_MATCH_ANY && matchers_match(&j->sets[i], (struct labels){ 0 }))
             return v1_bad(c, "%smatch[] must contain at least one non-empty matcher", before_errors);
     }
-    *sets = j->sets;
-    *sets_count = j->sets_count;
     return true;
 }
 
-bool v1_match_params(struct api_call *c, struct matchers **sets, size_t *sets_count)
+bool v1_has_match(struct api_call *c)
 {
-    return match_params(c, "invalid parameter \"match[]\": ", false, sets, sets_count);
-}
-
-bool v1_any_match_params(struct api_call *c, struct matchers **sets, size_t *sets_count)
-{
-    return match_params(c, "invalid parameter \"match[]\": ", true, sets, sets_count);
-}
-
-bool v1_plain_match_params(struct api_call *c, struct matchers **sets, size_t *sets_count)
-{
-    return match_params(c, "", false, sets, sets_count);
+    return v1_form_valid(c) && (http_param_has(&c->params, STR("match[]")) || v1_bad(c, "no match[] parameter provided"));
 }
 
 struct api_v1_job *v1_job(struct api_call *c)
@@ -136,16 +105,20 @@ void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c))
     v1_run(c, work);
 }
 
-void v1_run_write(struct api_call *c, void (*work)(struct api_call *c))
+void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(struct api_call *c))
 {
-    v1_job(c)->threads = API_V1_WRITES;
+    v1_job(c)->threads = threads;
     v1_run(c, work);
 }
 
-void v1_run_read(struct api_call *c, void (*work)(struct api_call *c))
+bool v1_goes_on(const struct api_call *c, struct err *err)
 {
-    v1_job(c)->threads = API_V1_READS;
-    v1_run(c, work);
+    return !atomic_load_explicit(&c->job->stop, memory_order_relaxed) || err_set(err, ERR_TIMEOUT, "query timed out in query execution");
+}
+
+size_t v1_memory_max(const struct api_call *c)
+{
+    return c->v1->memory_max_bytes ? c->v1->memory_max_bytes : PROMQL_MEMORY_MAX;
 }
 
 void v1_run(struct api_call *c, void (*work)(struct api_call *c))

@@ -3,6 +3,8 @@
 #include "api/time_param.h"
 #include "api/v1/v1_int.h"
 
+#define BAD_QUERY "invalid parameter \"query\": "
+
 static bool query_options(struct api_call *c)
 {
     int64_t ms;
@@ -34,22 +36,12 @@ static bool query_options(struct api_call *c)
     return true;
 }
 
-static bool query_param(struct api_call *c, const char *before_errors)
+bool v1_query_param(struct api_call *c, const char *before_errors)
 {
     struct err err = { 0 };
     struct api_v1_job *j = v1_job(c);
     j->expr = promql_parse(v1_param(c, "query"), c->v1->features, &err);
     return j->expr || v1_bad(c, "%s%s", before_errors, err.text);
-}
-
-bool v1_query_param(struct api_call *c)
-{
-    return query_param(c, "invalid parameter \"query\": ");
-}
-
-bool v1_plain_query_param(struct api_call *c)
-{
-    return query_param(c, "");
 }
 
 static void work_query(struct api_call *c)
@@ -66,33 +58,17 @@ static void work_query(struct api_call *c)
         return;
     }
     c->job->failed = err;
-    switch (err.code) {
-    case ERR_INVALID:
-    case ERR_LIMIT:
-        v1_error(c, 422, "execution", "%s", err.text);
-        return;
-    case ERR_CANCELLED:
+    if (err.code == ERR_CANCELLED)
         v1_error(c, 499, "canceled", "%s", err.text);
-        return;
-    case ERR_TIMEOUT:
-        v1_error(c, 503, "timeout", "%s", err.text);
-        return;
-    case ERR_NONE:
-    case ERR_NOT_FOUND:
-    case ERR_CONFLICT:
-    case ERR_IO:
-    case ERR_CORRUPT:
-    case ERR_UNAVAILABLE:
-        break;
-    }
-    v1_storage_error(c, &err);
+    else
+        v1_storage_error(c, &err);
 }
 
 void v1_query(struct api_call *c)
 {
     struct api_v1_job *j = v1_job(c);
     if (!v1_limit_param(c, &j->limit) || !v1_time_param(c, "time", wire_time_to_ms(c->now), &j->run.start_ms) ||
-        !query_options(c) || !v1_query_param(c))
+        !query_options(c) || !v1_query_param(c, BAD_QUERY))
         return;
     j->run.end_ms = j->run.start_ms;
     v1_run(c, work_query);
@@ -121,19 +97,19 @@ static bool range_params(struct api_call *c)
 
 void v1_query_range(struct api_call *c)
 {
-    if (!range_params(c) || !query_options(c) || !v1_query_param(c))
+    if (!range_params(c) || !query_options(c) || !v1_query_param(c, BAD_QUERY))
         return;
     enum promql_type type = promql_expr_type(c->job->expr);
     if (type == PROMQL_SCALAR || type == PROMQL_VECTOR)
         v1_run(c, work_query);
     else
-        v1_bad(c, "invalid parameter \"query\": invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
+        v1_bad(c, BAD_QUERY "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
                STR_ARG(promql_type_documented(type)));
 }
 
 void v1_format_query(struct api_call *c)
 {
-    if (!v1_query_param(c))
+    if (!v1_query_param(c, BAD_QUERY))
         return;
     struct buf text = { 0 };
     struct json_writer w;
@@ -147,7 +123,7 @@ void v1_format_query(struct api_call *c)
 void v1_parse_query(struct api_call *c)
 {
     struct json_writer w;
-    if (!v1_query_param(c))
+    if (!v1_query_param(c, BAD_QUERY))
         return;
     v1_begin(c, &w);
     promql_print_json(&w, promql_root(c->job->expr));

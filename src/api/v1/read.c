@@ -85,17 +85,13 @@ static void answer_samples(struct api_call *c, struct read_request *q, const str
     read_request_deinit(q);
     if (!ok) {
         end_whole(w);
-        api_answer_error(c, err.code == ERR_LIMIT ? 400 : 500, arena_str(c->req->arena, err_text(&err)));
+        api_answer_error(c, err.code == ERR_LIMIT ? 400 : 500, err_text(&err));
         return;
     }
     promql_budget_keep(w->budget, &w->booked, w->body.n);
     http_response_header(c->res, STR("Content-Type"), STR("application/x-protobuf"));
     http_response_header(c->res, STR("Content-Encoding"), STR("snappy"));
-    c->res->status = 200;
-    c->res->pull = pull_whole;
-    c->res->pull_arg = w;
-    c->res->pull_end = end_whole;
-    api_finish(c);
+    api_answer_pull(c, pull_whole, w, end_whole);
 }
 
 static void work(struct api_call *c)
@@ -113,15 +109,11 @@ static void work(struct api_call *c)
         s->stream = read_stream_new(&q, &from, c->v1->read_frame_bytes);
         s->config = config_retain(c->config);
         http_response_set_header(c->res, STR("Content-Type"), STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse"));
-        c->res->status = 200;
-        c->res->pull = pull;
-        c->res->pull_arg = s;
-        c->res->pull_end = end;
-        api_finish(c);
+        api_answer_pull(c, pull, s, end);
         return;
     }
     if (!ok) {
-        api_answer_error(c, 400, arena_str(c->req->arena, err_text(&err)));
+        api_answer_error(c, 400, err_text(&err));
     } else if (c->v1->is_agent) {
         read_request_deinit(&q);
         api_answer_error(c, 500, STR("unsupported operation with WAL-only storage"));
@@ -136,7 +128,7 @@ void v1_read(struct api_call *c)
 {
     c->config = c->api->backend.config(c->api->backend.arg);
     if (c->config)
-        v1_run_read(c, work);
+        v1_run_on(c, API_V1_READS, work);
     else
         api_answer_error(c, 503, STR("Service Unavailable"));
 }

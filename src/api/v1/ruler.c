@@ -19,13 +19,6 @@ static bool is_local(struct str path)
     return depth >= 0;
 }
 
-static void answer_error(struct api_call *c, const struct err *err)
-{
-    int status = err->code == ERR_NOT_FOUND ? 404 : err->code == ERR_INVALID || err->code == ERR_LIMIT ? 400 : 500;
-    http_answer_error(c->res, status, err_text(err));
-    api_finish(c);
-}
-
 static void work(struct api_call *c)
 {
     struct api_v1_ruler_ask q = { .space = http_route_param(&c->route, STR("namespace")), .group = http_route_param(&c->route, STR("group")),
@@ -34,7 +27,7 @@ static void work(struct api_call *c)
     struct err err = { 0 };
     q.what = str_eq(c->req->method, STR("POST")) ? RULER_SET : str_eq(c->req->method, STR("DELETE")) ? RULER_DELETE : RULER_READ;
     if (!c->v1->client_rules(c->v1->client_rules_arg, &q, &yaml, &err)) {
-        answer_error(c, &err);
+        api_answer_error(c, err.code == ERR_NOT_FOUND ? 404 : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400 : 500, err_text(&err));
     } else if (q.what == RULER_READ) {
         http_response_text(c->res, 200, STR("application/yaml"), buf_view(&yaml));
         api_finish(c);
@@ -66,22 +59,5 @@ void v1_ruler(struct api_call *c)
             return;
         }
     }
-    v1_run_write(c, work);
-}
-
-static const struct api_route routes[] = {
-    { { "GET", "/rules" }, v1_ruler, 0 },
-    { { "GET,POST,DELETE", "/rules/:namespace" }, v1_ruler, 0 },
-    { { "GET,DELETE", "/rules/:namespace/:group" }, v1_ruler, 0 },
-};
-
-void api_v1_handle_ruler(struct api_call *c, struct str path)
-{
-    enum http_route_result found = http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
-    if (found == HTTP_ROUTE_FOUND) {
-        api_call_route(c)->handle(c);
-        return;
-    }
-    http_answer_unrouted(c->res, c->req, found, &c->route, c->base);
-    api_finish(c);
+    v1_run_on(c, API_V1_WRITES, work);
 }

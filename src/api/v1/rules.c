@@ -44,18 +44,7 @@ struct rules_body {
 
 static void write_time(struct json_writer *w, struct str key, rule_time t)
 {
-    struct buf b = { 0 };
-    int64_t s = t / RULE_NS_PER_SECOND - (t % RULE_NS_PER_SECOND < 0);
-    struct wire_time at = { s, (int32_t)(t - s * RULE_NS_PER_SECOND) };
-    rfc3339_write_nano(&b, t == RULE_NEVER ? WIRE_TIME_ZERO : at, 0);
-    jw_kv(w, key, buf_view(&b));
-    buf_deinit(&b);
-}
-
-static void write_pairs(struct json_writer *w, struct str key, struct labels ls)
-{
-    jw_key(w, key);
-    labels_write_json(w, ls);
+    jw_time(w, key, t == RULE_NEVER ? WIRE_TIME_ZERO : rule_time_to_wire(t));
 }
 
 static void write_strategy(struct json_writer *w, const struct rules_body *b)
@@ -69,8 +58,8 @@ static void write_alert(struct json_writer *w, const struct rules_body *b, const
     struct buf value = { 0 };
     num_write_f64(&value, a->value, 'e', -1);
     jw_object(w);
-    write_pairs(w, STR("labels"), a->labels);
-    write_pairs(w, STR("annotations"), a->annotations);
+    api_write_labels(w, STR("labels"), a->labels);
+    api_write_labels(w, STR("annotations"), a->annotations);
     jw_kv(w, STR("state"), rule_state_text(a->state));
     write_time(w, STR("activeAt"), a->active_at);
     if (a->keep_firing_since != RULE_NEVER && !b->ruler)
@@ -88,12 +77,6 @@ static void write_alerts(struct json_writer *w, const struct rules_body *b, cons
             write_alert(w, b, r->alerts[i]);
 }
 
-static void write_number(struct json_writer *w, struct str key, double v)
-{
-    jw_key(w, key);
-    jw_f64(w, v);
-}
-
 static void write_rule(struct json_writer *w, const struct rules_body *b, const struct rule_view *r)
 {
     jw_object(w);
@@ -102,12 +85,12 @@ static void write_rule(struct json_writer *w, const struct rules_body *b, const 
     jw_kv(w, STR("name"), r->name);
     jw_kv(w, STR("query"), r->query);
     if (r->is_alert) {
-        write_number(w, STR("duration"), (double)r->for_ms / 1000);
-        write_number(w, STR("keepFiringFor"), (double)r->keep_firing_ms / 1000);
+        jw_kv_f64(w, STR("duration"), (double)r->for_ms / 1000);
+        jw_kv_f64(w, STR("keepFiringFor"), (double)r->keep_firing_ms / 1000);
     }
-    write_pairs(w, STR("labels"), r->labels);
+    api_write_labels(w, STR("labels"), r->labels);
     if (r->is_alert) {
-        write_pairs(w, STR("annotations"), r->annotations);
+        api_write_labels(w, STR("annotations"), r->annotations);
         jw_key(w, STR("alerts"));
         if (b->filter.no_alerts) {
             jw_null(w);
@@ -120,7 +103,7 @@ static void write_rule(struct json_writer *w, const struct rules_body *b, const 
     jw_kv(w, STR("health"), r->health);
     if (r->last_error.n)
         jw_kv(w, STR("lastError"), r->last_error);
-    write_number(w, STR("evaluationTime"), r->evaluation_s);
+    jw_kv_f64(w, STR("evaluationTime"), r->evaluation_s);
     write_time(w, STR("lastEvaluation"), r->evaluated_at);
     jw_kv(w, STR("type"), r->is_alert ? STR("alerting") : STR("recording"));
     jw_object_end(w);
@@ -209,14 +192,12 @@ static void on_group(void *arg, const struct rule_group_view *g)
     jw_object(w);
     jw_kv(w, STR("name"), g->name);
     jw_kv(w, STR("file"), g->file);
-    write_number(w, STR("interval"), (double)g->interval_ms / 1000);
-    jw_key(w, STR("limit"));
-    jw_u64(w, g->limit);
-    write_number(w, STR("evaluationTime"), g->evaluation_s);
+    jw_kv_f64(w, STR("interval"), (double)g->interval_ms / 1000);
+    jw_kv_u64(w, STR("limit"), g->limit);
+    jw_kv_f64(w, STR("evaluationTime"), g->evaluation_s);
     write_time(w, STR("lastEvaluation"), g->evaluated_at);
     write_strategy(w, b);
-    jw_key(w, STR("rules"));
-    jw_array(w);
+    jw_key_array(w, STR("rules"));
 }
 
 static void on_rule(void *arg, const struct rule_view *r)
@@ -254,14 +235,12 @@ static struct str token_of(const struct rule_group *g, struct buf *b)
 /* The next group, if anything of it is left. False: the page is full, and this one is the first of the next. */
 static bool write_group(struct rules_body *b, struct rule_group *g)
 {
-    static const struct rule_reader all = { .group = on_group, .rule = on_rule }, alerts = { .group = on_group, .rule = on_alerts };
-    struct rule_reader reader = b->alerts_only ? alerts : all;
+    const struct rule_reader reader = { .arg = b, .group = on_group, .rule = b->alerts_only ? on_alerts : on_rule };
     struct json_writer before = b->w;
     size_t length = before.out->n;
     if (!b->alerts_only && (!is_asked(b->filter.params, STR("rule_group[]"), rule_group_name(g)) ||
                             !is_asked(b->filter.params, STR("file[]"), rule_group_file(g))))
         return true;
-    reader.arg = b;
     b->rules = 0;
     if (b->ruler)
         arena_init_recycled(&b->arena, ARENA_NO_LIMIT);
@@ -345,29 +324,20 @@ void v1_alerts(struct api_call *c)
 
 /* ---- parameters of /rules ---- */
 
-static struct str lower(struct api_call *c, const char *name)
-{
-    struct str s = arena_str(c->req->arena, v1_param(c, name));
-    for (size_t i = 0; i < s.n; i++)
-        ((char *)(uintptr_t)s.p)[i] = ascii_lower(s.p[i]);
-    return s;
-}
-
 static bool type_param(struct api_call *c, unsigned *types)
 {
-    struct str s = lower(c, "type");
+    struct str s = arena_lower(c->req->arena, v1_param(c, "type"));
     if (c->v1->ruler && str_eq(s, STR("all")))
         s = STR_EMPTY;
     *types = str_eq(s, STR("alert")) ? SHOW_ALERTING : str_eq(s, STR("record")) ? SHOW_RECORDING : SHOW_ALERTING | SHOW_RECORDING;
     return s.n == 0 || *types != (SHOW_ALERTING | SHOW_RECORDING) ||
-           v1_bad(c, "invalid parameter \"type\": not supported value %.*s", STR_ARG(v1_quoted(c, s)));
+           v1_bad(c, "invalid parameter \"type\": not supported value %s", api_quoted(c->req->arena, s));
 }
 
 static bool exclude_alerts_param(struct api_call *c, bool *out)
 {
-    struct str s = lower(c, "exclude_alerts");
-    *out = str_eq(s, STR("1")) || str_eq(s, STR("t")) || str_eq(s, STR("true"));
-    return s.n == 0 || *out || str_eq(s, STR("0")) || str_eq(s, STR("f")) || str_eq(s, STR("false")) ||
+    struct str s = arena_lower(c->req->arena, v1_param(c, "exclude_alerts"));
+    return s.n == 0 || num_parse_bool(s, out) ||
            v1_bad(c, "invalid parameter \"exclude_alerts\": error converting exclude_alerts: strconv.ParseBool: parsing "
                      "\"%.*s\": invalid syntax", STR_ARG(s));
 }
@@ -402,12 +372,12 @@ static bool page_params(struct api_call *c, struct rules_body *b)
 void v1_rules(struct api_call *c)
 {
     struct rules_body *b = body_new(c);
-    struct matchers *sets;
-    size_t n;
     b->filter.params = &c->params;
-    if (!v1_form_valid(c) || !v1_plain_match_params(c, &sets, &n) || !type_param(c, &b->filter.types) ||
+    if (!v1_form_valid(c) || !v1_match_params(c, V1_MATCH_PLAIN) || !type_param(c, &b->filter.types) ||
         !exclude_alerts_param(c, &b->filter.no_alerts) || !page_params(c, b))
         return;
+    const struct matchers *sets = c->job->sets;
+    const size_t n = c->job->sets_count;
     b->keeps_empty = b->ruler && n == 0 && !v1_param(c, "rule_name[]").n && !v1_param(c, "rule_group[]").n && !v1_param(c, "file[]").n;
     b->filter.sets = arena_alloc_array(c->req->arena, n, sizeof *sets);
     for (; b->filter.sets_count < n; b->filter.sets_count++)

@@ -5,21 +5,17 @@
 
 struct families {
     struct json_writer w;
-    const struct regex *name;         /* NULL: all */
+    struct regex *name;               /* NULL: all */
     const struct metric_desc *family; /* being written; NULL: none yet */
 };
 
-static const char *type_name(enum metric_type type)
-{
-    switch (type) {
-    case METRIC_COUNTER:
-    case METRIC_FCOUNTER: return "COUNTER";
-    case METRIC_GAUGE: return "GAUGE";
-    case METRIC_HISTOGRAM: return "HISTOGRAM";
-    case METRIC_SUMMARY: return "SUMMARY";
-    }
-    return "UNTYPED";
-}
+static const struct {
+    const char *name, *member;
+} types[] = {
+    [METRIC_COUNTER] = { "COUNTER", "counter" }, [METRIC_FCOUNTER] = { "COUNTER", "counter" },
+    [METRIC_GAUGE] = { "GAUGE", "gauge" },       [METRIC_HISTOGRAM] = { "HISTOGRAM", "histogram" },
+    [METRIC_SUMMARY] = { "SUMMARY", "summary" },
+};
 
 static void write_number(struct json_writer *w, const char *key, double v)
 {
@@ -38,12 +34,6 @@ static void write_count(struct json_writer *w, const char *key, uint64_t n)
     buf_deinit(&text);
 }
 
-static double sum_of(const struct histogram *h)
-{
-    const struct fcounter sum = { .bits = atomic_load(&h->sum_bits) };
-    return fcounter_get(&sum);
-}
-
 static uint64_t count_of(const struct histogram *h)
 {
     uint64_t n = 0;
@@ -55,8 +45,7 @@ static uint64_t count_of(const struct histogram *h)
 static void write_buckets(struct json_writer *w, const struct histogram *h)
 {
     uint64_t below = 0;
-    jw_key(w, STR("bucket"));
-    jw_array(w);
+    jw_key_array(w, STR("bucket"));
     for (size_t i = 0; i < h->bounds_count; i++) {
         below += atomic_load(&h->buckets[i]);
         jw_object(w);
@@ -69,8 +58,7 @@ static void write_buckets(struct json_writer *w, const struct histogram *h)
 
 static void write_quantiles(struct json_writer *w, const struct histogram *h)
 {
-    jw_key(w, STR("quantile"));
-    jw_array(w);
+    jw_key_array(w, STR("quantile"));
     for (size_t i = 0; h->sketch && i < h->bounds_count; i++) {
         jw_object(w);
         write_number(w, "quantile", h->bounds[i]);
@@ -82,13 +70,10 @@ static void write_quantiles(struct json_writer *w, const struct histogram *h)
 
 static void write_value(struct json_writer *w, const struct metric_sample *s)
 {
-    static const char *const members[] = { [METRIC_COUNTER] = "counter", [METRIC_FCOUNTER] = "counter", [METRIC_GAUGE] = "gauge",
-                                           [METRIC_HISTOGRAM] = "histogram", [METRIC_SUMMARY] = "summary" };
-    jw_key(w, str_c(members[s->desc->type]));
-    jw_object(w);
+    jw_key_object(w, str_c(types[s->desc->type].member));
     if (s->histogram) {
         write_count(w, "sampleCount", count_of(s->histogram));
-        write_number(w, "sampleSum", sum_of(s->histogram));
+        write_number(w, "sampleSum", f64_from_bits(atomic_load(&s->histogram->sum_bits)));
         if (s->desc->type == METRIC_HISTOGRAM)
             write_buckets(w, s->histogram);
         else
@@ -114,9 +99,8 @@ static void begin_family(struct families *f, const struct metric_desc *d)
     jw_object(&f->w);
     jw_kv(&f->w, STR("name"), str_c(d->name));
     jw_kv(&f->w, STR("help"), str_c(d->help));
-    jw_kv(&f->w, STR("type"), str_c(type_name(d->type)));
-    jw_key(&f->w, STR("metric"));
-    jw_array(&f->w);
+    jw_kv(&f->w, STR("type"), str_c(types[d->type].name));
+    jw_key_array(&f->w, STR("metric"));
 }
 
 static void visit(void *arg, const struct metric_sample *s)
@@ -129,8 +113,7 @@ static void visit(void *arg, const struct metric_sample *s)
         begin_family(f, s->desc);
     jw_object(&f->w);
     if (s->labels_count) {
-        jw_key(&f->w, STR("label"));
-        jw_array(&f->w);
+        jw_key_array(&f->w, STR("label"));
         for (size_t i = 0; i < s->labels_count; i++) {
             jw_object(&f->w);
             jw_kv(&f->w, STR("name"), s->label_names[i]);
@@ -147,19 +130,16 @@ void v1_self_metrics(struct api_call *c)
 {
     struct str pattern = v1_param(c, "metric_name_pattern");
     struct families f = { 0 };
-    struct regex *name = NULL;
     struct err err = { 0 };
-    if (pattern.n && !(name = regex_compile(pattern, REGEX_ANCHORED, &err))) {
+    if (pattern.n && !(f.name = regex_compile(pattern, REGEX_ANCHORED, &err))) {
         v1_bad(c, "invalid metric_name_pattern: %.*s", STR_ARG(err_text(&err)));
         return;
     }
-    f.name = name;
     v1_begin(c, &f.w);
     jw_array(&f.w);
     metric_registry_walk(c->v1->registry, visit, &f);
     end_family(&f);
     jw_array_end(&f.w);
     v1_end(c, &f.w);
-    if (name)
-        regex_release(name);
+    regex_release(f.name);
 }

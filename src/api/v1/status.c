@@ -19,8 +19,7 @@ void api_v1_write_build(struct json_writer *w, const struct api_v1 *v)
     jw_kv(w, STR("buildDate"), STR_EMPTY);
     jw_kv(w, STR("goVersion"), STR_EMPTY);
     if (v->client_rules) { /* by this Grafana knows that it may edit rules */
-        jw_key(w, STR("features"));
-        jw_object(w);
+        jw_key_object(w, STR("features"));
         jw_kv(w, STR("ruler_config_api"), STR("true"));
         jw_object_end(w);
     }
@@ -94,17 +93,12 @@ void v1_status_runtimeinfo(struct api_call *c)
     jw_kv(&w, STR("CWD"), c->v1->cwd);
     jw_kv(&w, STR("hostname"), c->v1->hostname);
     jw_time(&w, STR("serverTime"), c->now);
-    jw_key(&w, STR("reloadConfigSuccess"));
-    jw_bool(&w, atomic_load(&c->v1->reload_ok));
+    jw_kv_bool(&w, STR("reloadConfigSuccess"), atomic_load(&c->v1->reload_ok));
     jw_time(&w, STR("lastConfigTime"), (struct wire_time){ .s = atomic_load(&c->v1->reloaded_at) / 1000 });
-    jw_key(&w, STR("corruptionCount"));
-    jw_i64(&w, 0);
-    jw_key(&w, STR("goroutineCount"));
-    jw_i64(&w, 0);
-    jw_key(&w, STR("GOMAXPROCS"));
-    jw_i64(&w, 0);
-    jw_key(&w, STR("GOMEMLIMIT"));
-    jw_i64(&w, 0);
+    jw_kv_i64(&w, STR("corruptionCount"), 0);
+    jw_kv_i64(&w, STR("goroutineCount"), 0);
+    jw_kv_i64(&w, STR("GOMAXPROCS"), 0);
+    jw_kv_i64(&w, STR("GOMEMLIMIT"), 0);
     jw_kv(&w, STR("GOGC"), STR_EMPTY);
     jw_kv(&w, STR("GODEBUG"), STR_EMPTY);
     write_retention(&w, c->v1);
@@ -114,13 +108,11 @@ void v1_status_runtimeinfo(struct api_call *c)
 
 static void write_counts(struct json_writer *w, const char *key, const struct storage_count *v, size_t n)
 {
-    jw_key(w, str_c(key));
-    jw_array(w);
+    jw_key_array(w, str_c(key));
     for (size_t i = 0; i < n; i++) {
         jw_object(w);
         jw_kv(w, STR("name"), v[i].name);
-        jw_key(w, STR("value"));
-        jw_u64(w, v[i].value);
+        jw_kv_u64(w, STR("value"), v[i].value);
         jw_object_end(w);
     }
     jw_array_end(w);
@@ -166,18 +158,12 @@ static void work_status_tsdb(struct api_call *c)
     storage_status(c->v1->local, c->job->limit, c->req->arena, &st);
     v1_begin(c, &w);
     jw_object(&w);
-    jw_key(&w, STR("headStats"));
-    jw_object(&w);
-    jw_key(&w, STR("numSeries"));
-    jw_u64(&w, st.series);
-    jw_key(&w, STR("numLabelPairs"));
-    jw_u64(&w, st.label_pairs);
-    jw_key(&w, STR("chunkCount"));
-    jw_u64(&w, st.chunks);
-    jw_key(&w, STR("minTime"));
-    jw_i64(&w, st.mint);
-    jw_key(&w, STR("maxTime"));
-    jw_i64(&w, st.maxt);
+    jw_key_object(&w, STR("headStats"));
+    jw_kv_u64(&w, STR("numSeries"), st.series);
+    jw_kv_u64(&w, STR("numLabelPairs"), st.label_pairs);
+    jw_kv_u64(&w, STR("chunkCount"), st.chunks);
+    jw_kv_i64(&w, STR("minTime"), st.mint);
+    jw_kv_i64(&w, STR("maxTime"), st.maxt);
     jw_object_end(&w);
     write_counts(&w, "seriesCountByMetricName", st.series_by_metric, st.series_by_metric_count);
     write_counts(&w, "labelValueCountByLabelName", st.values_by_label, st.values_by_label_count);
@@ -194,14 +180,12 @@ void v1_status_tsdb(struct api_call *c)
     struct str text = v1_param(c, "limit");
     if (text.n && (!num_parse_i64(text, 10, &limit) || limit < 1)) {
         v1_bad(c, "limit must be a positive number");
-        return;
-    }
-    if (limit > STATUS_LIMIT_MAX) {
+    } else if (limit > STATUS_LIMIT_MAX) {
         v1_bad(c, "limit must not exceed %d", STATUS_LIMIT_MAX);
-        return;
+    } else {
+        v1_job(c)->limit = (size_t)limit;
+        v1_run_upkeep(c, work_status_tsdb);
     }
-    v1_job(c)->limit = (size_t)limit;
-    v1_run_upkeep(c, work_status_tsdb);
 }
 
 void v1_status_blocks(struct api_call *c)
@@ -210,8 +194,7 @@ void v1_status_blocks(struct api_call *c)
     struct strs metas = storage_block_metas(c->v1->local, c->req->arena);
     v1_begin(c, &w);
     jw_object(&w);
-    jw_key(&w, STR("blocks"));
-    jw_array(&w);
+    jw_key_array(&w, STR("blocks"));
     for (size_t i = 0; i < metas.n; i++)
         jw_raw(&w, metas.v[i]);
     jw_array_end(&w);

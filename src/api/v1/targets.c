@@ -62,12 +62,6 @@ static void write_global_url(struct writing *c, struct str url)
     buf_deinit(&out);
 }
 
-static void write_labels(struct json_writer *w, struct str key, struct labels ls)
-{
-    jw_key(w, key);
-    labels_write_json(w, ls);
-}
-
 static struct labels discovered(const struct scrape_pool_view *v, struct target_place place, struct arena *a)
 {
     return target_discovered(v->config, v->set->groups[place.group], place.at, a);
@@ -80,8 +74,8 @@ static void write_active(struct writing *c, const struct scrape_pool_view *v, co
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     jw_object(w);
-    write_labels(w, STR("discoveredLabels"), discovered(v, p->place, &a));
-    write_labels(w, STR("labels"), t->visible);
+    api_write_labels(w, STR("discoveredLabels"), discovered(v, p->place, &a));
+    api_write_labels(w, STR("labels"), t->visible);
     jw_kv(w, STR("scrapePool"), v->name);
     jw_kv(w, STR("scrapeUrl"), t->url);
     jw_key(w, STR("globalUrl"));
@@ -89,8 +83,7 @@ static void write_active(struct writing *c, const struct scrape_pool_view *v, co
     lock_take(&t->lock);
     jw_kv(w, STR("lastError"), t->last_error);
     jw_time(w, STR("lastScrape"), t->last_scrape);
-    jw_key(w, STR("lastScrapeDuration"));
-    jw_f64(w, t->last_duration_s);
+    jw_kv_f64(w, STR("lastScrapeDuration"), t->last_duration_s);
     jw_kv(w, STR("health"), target_health_text(t->health));
     lock_give(&t->lock);
     jw_kv(w, STR("scrapeInterval"), labels_get(t->labels, STR("__scrape_interval__")));
@@ -119,7 +112,7 @@ static void dropped_of_pool(void *arg, const struct scrape_pool_view *v)
     for (size_t i = 0; is_asked_for(c, v) && i < v->dropped_count; i++) {
         arena_reset(&a);
         jw_object(&c->w);
-        write_labels(&c->w, STR("discoveredLabels"), discovered(v, v->dropped[i], &a));
+        api_write_labels(&c->w, STR("discoveredLabels"), discovered(v, v->dropped[i], &a));
         jw_kv(&c->w, STR("scrapePool"), v->name);
         jw_object_end(&c->w);
     }
@@ -129,8 +122,7 @@ static void dropped_of_pool(void *arg, const struct scrape_pool_view *v)
 static void count_of_pool(void *arg, const struct scrape_pool_view *v)
 {
     struct writing *c = arg;
-    jw_key(&c->w, v->name);
-    jw_u64(&c->w, v->dropped_total);
+    jw_kv_u64(&c->w, v->name, v->dropped_total);
 }
 
 static bool shows(struct str state, struct str what)
@@ -146,13 +138,11 @@ void v1_targets(struct api_call *call)
     bool dropped = shows(state, STR("dropped"));
     v1_begin(call, &c.w);
     jw_object(&c.w);
-    jw_key(&c.w, STR("activeTargets"));
-    jw_array(&c.w);
+    jw_key_array(&c.w, STR("activeTargets"));
     if (shows(state, STR("active")))
         scrape_pools_read(pools, active_of_pool, &c);
     jw_array_end(&c.w);
-    jw_key(&c.w, STR("droppedTargets"));
-    jw_array(&c.w);
+    jw_key_array(&c.w, STR("droppedTargets"));
     if (dropped)
         scrape_pools_read(pools, dropped_of_pool, &c);
     jw_array_end(&c.w);
@@ -179,8 +169,7 @@ void v1_scrape_pools(struct api_call *call)
     struct writing c = { .call = call };
     v1_begin(call, &c.w);
     jw_object(&c.w);
-    jw_key(&c.w, STR("scrapePools"));
-    jw_array(&c.w);
+    jw_key_array(&c.w, STR("scrapePools"));
     scrape_pools_read(call->v1->pools, name_of_pool, &c);
     jw_array_end(&c.w);
     jw_object_end(&c.w);
@@ -202,7 +191,7 @@ static void write_target_metadata(void *arg, const struct target_metadata *m)
     struct metadata_writing *tm = arg;
     struct json_writer *w = &tm->w;
     jw_object(w);
-    write_labels(w, STR("target"), tm->target->visible);
+    api_write_labels(w, STR("target"), tm->target->visible);
     if (tm->metric.n == 0)
         jw_kv(w, STR("metric"), m->family);
     jw_kv(w, STR("type"), series_type_text(m->type));
@@ -258,8 +247,7 @@ static void write_rule(struct json_writer *w, const struct relabel_rule *r)
 {
     jw_object(w);
     if (r->source_labels_count) {
-        jw_key(w, STR("source_labels"));
-        jw_array(w);
+        jw_key_array(w, STR("source_labels"));
         for (size_t i = 0; i < r->source_labels_count; i++)
             jw_str(w, r->source_labels[i]);
         jw_array_end(w);
@@ -267,8 +255,7 @@ static void write_rule(struct json_writer *w, const struct relabel_rule *r)
     jw_kv(w, STR("separator"), r->separator);
     jw_kv(w, STR("regex"), r->regex_text);
     if (r->modulus) {
-        jw_key(w, STR("modulus"));
-        jw_u64(w, r->modulus);
+        jw_kv_u64(w, STR("modulus"), r->modulus);
     }
     if (r->target_label.n)
         jw_kv(w, STR("target_label"), r->target_label);
@@ -291,9 +278,8 @@ static void steps_of_pool(void *arg, const struct scrape_pool_view *v)
         jw_object(w);
         jw_key(w, STR("rule"));
         write_rule(w, &v->config->relabel[i]);
-        write_labels(w, STR("output"), keep ? ls : (struct labels){ 0 });
-        jw_key(w, STR("keep"));
-        jw_bool(w, keep);
+        api_write_labels(w, STR("output"), keep ? ls : (struct labels){ 0 });
+        jw_kv_bool(w, STR("keep"), keep);
         jw_object_end(w);
     }
 }
@@ -325,30 +311,21 @@ void v1_relabel_steps(struct api_call *call)
     struct steps_writing s = { .arena = call->req->arena, .pool = v1_param(call, "scrapePool") };
     struct str labels = v1_param(call, "labels");
     struct buf steps = { 0 };
-    if (s.pool.n == 0) {
-        v1_bad(call, "no scrapePool parameter provided");
-        return;
-    }
-    if (labels.n == 0) {
-        v1_bad(call, "no labels parameter provided");
+    if (s.pool.n == 0 || labels.n == 0) {
+        v1_bad(call, "no %s parameter provided", s.pool.n ? "labels" : "scrapePool");
         return;
     }
     if (!read_labels(call, labels, &s.labels))
         return;
     json_writer_init(&s.w, &steps);
     jw_object(&s.w);
-    jw_key(&s.w, STR("steps"));
-    jw_array(&s.w);
+    jw_key_array(&s.w, STR("steps"));
     scrape_pools_read(call->v1->pools, steps_of_pool, &s);
     jw_array_end(&s.w);
     jw_object_end(&s.w);
-    if (s.found) {
+    if (s.found)
         v1_answer(call, buf_view(&steps), NULL);
-    } else {
-        struct buf q = { 0 };
-        go_quote(&q, s.pool);
-        v1_bad(call, "error retrieving scrape config: scrape pool %.*s not found", STR_ARG(buf_view(&q)));
-        buf_deinit(&q);
-    }
+    else
+        v1_bad(call, "error retrieving scrape config: scrape pool %s not found", api_quoted(s.arena, s.pool));
     buf_deinit(&steps);
 }

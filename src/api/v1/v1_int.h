@@ -19,11 +19,10 @@
 /* ---- the endpoints: a row each in routes_int.h ---- */
 
 typedef void v1_handler(struct api_call *c);
-#define V1_DECLARE(methods, path, handler, flags) v1_handler handler;
+#define V1_DECLARE(methods, path, handler, ...) v1_handler handler;
 V1_ROUTES(V1_DECLARE)
-v1_handler v1_others_rules, v1_others_alerts, v1_others_targets, v1_others_metadata;
 
-const struct api_route *v1_served_after(const struct api_call *c, const struct api_route *r); /* NULL: the first; NULL: no more */
+bool v1_is_served(const struct api_v1 *v, unsigned flags); /* a row with these */
 
 /* ---- answers ---- */
 
@@ -45,29 +44,30 @@ void v1_write_time(struct buf *out, int64_t ms);
 /* ---- parameters: false, and the call is answered, if one is bad ---- */
 
 struct str v1_param(const struct api_call *c, const char *name); /* the first; empty if absent */
-struct str v1_quoted(const struct api_call *c, struct str s);    /* as Go's %q, for errors */
 MUST_CHECK bool v1_form_valid(struct api_call *c); /* for endpoints that refuse a form with a bad pair; most take the rest */
 MUST_CHECK bool v1_time_param(struct api_call *c, const char *name, int64_t fallback, int64_t *ms);
 MUST_CHECK bool v1_needed_time_param(struct api_call *c, const char *name, int64_t *ms);
 MUST_CHECK bool v1_duration_param(struct api_call *c, const char *name, int64_t *ms); /* seconds or "5m" */
 MUST_CHECK bool v1_limit_param(struct api_call *c, size_t *limit);                    /* 0: none */
-MUST_CHECK bool v1_query_param(struct api_call *c); /* the expression, in the job */
-MUST_CHECK bool v1_plain_query_param(struct api_call *c); /* the same, but errors do not name the parameter */
+MUST_CHECK bool v1_query_param(struct api_call *c, const char *before_errors);        /* the expression, in the job */
 /* One more set of the job, which has room for it. *effort: of the request's regular expressions so far. */
 MUST_CHECK bool v1_add_selector(struct api_call *c, struct str text, size_t *effort, struct err *err);
-/* Every match[] as one set of matchers, freed with the job. */
-MUST_CHECK bool v1_match_params(struct api_call *c, struct matchers **sets, size_t *sets_count);
-/* The same, and {} or {job=~".*"} will do, which means every series. */
-MUST_CHECK bool v1_any_match_params(struct api_call *c, struct matchers **sets, size_t *sets_count);
-/* As the first, but errors do not name the parameter. */
-MUST_CHECK bool v1_plain_match_params(struct api_call *c, struct matchers **sets, size_t *sets_count);
+/* Every match[] as one set of the job. */
+enum v1_match {
+    V1_MATCH_SOME,
+    V1_MATCH_ANY,   /* {} or {job=~".*"} will do, which means every series */
+    V1_MATCH_PLAIN, /* as the first, but errors do not name the parameter */
+};
+MUST_CHECK bool v1_match_params(struct api_call *c, enum v1_match how);
+MUST_CHECK bool v1_has_match(struct api_call *c); /* the form is valid and has one at least */
 
 /* ---- what runs on a query thread ---- */
 
 struct api_v1_job *v1_job(struct api_call *c); /* the call's job, made when first asked for */
 void v1_run(struct api_call *c, void (*work)(struct api_call *c)); /* goes on in `work`, there */
 void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c)); /* the same, and never shed */
-void v1_run_write(struct api_call *c, void (*work)(struct api_call *c)); /* the same, on a thread for writes */
-void v1_run_read(struct api_call *c, void (*work)(struct api_call *c));  /* .. for remote reads */
+void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(struct api_call *c));
+MUST_CHECK bool v1_goes_on(const struct api_call *c, struct err *err); /* false: the job's time is over */
+size_t v1_memory_max(const struct api_call *c);
 
 #endif

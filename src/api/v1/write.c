@@ -9,14 +9,6 @@ static const struct str messages[] = {
     [WRITE_V2] = STR_INIT("io.prometheus.write.v2.Request"),
 };
 
-/* Plain text, as Go's http.Error. */
-static bool refuse(struct api_call *c, int status, struct str text)
-{
-    http_answer_error(c->res, status, text);
-    api_finish(c);
-    return false;
-}
-
 static bool message_accepted(const struct api_v1 *v, struct str message)
 {
     const struct str_list *accepted = &v->receive_messages;
@@ -32,16 +24,16 @@ static bool choose_version(struct api_call *c, struct str type, enum write_versi
     struct http_media_type media;
     struct err err = { 0 };
     if (!http_media_type_parse(a, type, &media, &err) || !str_eq(media.type, STR("application/x-protobuf")))
-        return refuse(c, 415, arena_printf(a, "expected application/x-protobuf as the first (media) part, got %.*s content-type",
-                                           STR_ARG(type)));
+        return api_answer_error(c, 415, arena_printf(a, "expected application/x-protobuf as the first (media) part, got %.*s content-type",
+                                                     STR_ARG(type)));
     struct str proto = http_media_param(&media, STR("proto"));
     *version = str_eq(proto, messages[WRITE_V2]) ? WRITE_V2 : WRITE_V1;
     if (proto.n && !str_eq(proto, messages[*version]))
-        return refuse(c, 415, arena_printf(a, "got %.*s content type; unknown type for remote write protobuf message %.*s, supported: "
-                                              "prometheus.WriteRequest, io.prometheus.write.v2.Request",
-                                           STR_ARG(type), STR_ARG(proto)));
+        return api_answer_error(c, 415, arena_printf(a, "got %.*s content type; unknown type for remote write protobuf message %.*s, supported: "
+                                                     "prometheus.WriteRequest, io.prometheus.write.v2.Request",
+                                                     STR_ARG(type), STR_ARG(proto)));
     return message_accepted(c->v1, messages[*version]) ||
-           refuse(c, 415, arena_printf(a, "%.*s protobuf message is not accepted by this server", STR_ARG(messages[*version])));
+           api_answer_error(c, 415, arena_printf(a, "%.*s protobuf message is not accepted by this server", STR_ARG(messages[*version])));
 }
 
 static bool content_accepted(struct api_call *c, enum write_version *version)
@@ -51,8 +43,8 @@ static bool content_accepted(struct api_call *c, enum write_version *version)
     if (!choose_version(c, type.n ? type : STR("application/x-protobuf"), version))
         return false;
     return encoding.n == 0 || str_eq(encoding, STR("snappy")) ||
-           refuse(c, 415, arena_printf(c->req->arena, "%.*s encoding (compression) is not accepted by this server; only snappy is acceptable",
-                                       STR_ARG(encoding)));
+           api_answer_error(c, 415, arena_printf(c->req->arena, "%.*s encoding (compression) is not accepted by this server; only snappy is acceptable",
+                                                 STR_ARG(encoding)));
 }
 
 static void tell_written(struct api_call *c, const struct write_answer *answer)
@@ -75,14 +67,14 @@ static void work(struct api_call *c, enum write_version version)
     if (unpacked)
         receiver_write(c->v1->receiver, version, c->req->arena, buf_view(&message), wire_time_to_ms(c->now), &answer);
     else
-        answer.text = arena_str(c->req->arena, err_text(&err));
+        answer.text = err_text(&err);
     receiver_take_back(c->v1->receiver, &message);
     if (unpacked && version == WRITE_V2)
         tell_written(c, &answer);
     if (answer.status == 204)
         api_answer_empty(c, 204);
     else
-        refuse(c, answer.status, answer.text);
+        api_answer_error(c, answer.status, answer.text);
 }
 
 static void work_v1(struct api_call *c)
@@ -98,10 +90,8 @@ static void work_v2(struct api_call *c)
 void v1_write(struct api_call *c)
 {
     enum write_version version;
-    if (!c->v1->receive_enabled) {
-        refuse(c, 404, STR("remote write receiver needs to be enabled with --web.enable-remote-write-receiver"));
-        return;
-    }
-    if (content_accepted(c, &version))
-        v1_run_write(c, version == WRITE_V1 ? work_v1 : work_v2);
+    if (!c->v1->receive_enabled)
+        api_answer_error(c, 404, STR("remote write receiver needs to be enabled with --web.enable-remote-write-receiver"));
+    else if (content_accepted(c, &version))
+        v1_run_on(c, API_V1_WRITES, version == WRITE_V1 ? work_v1 : work_v2);
 }
