@@ -190,9 +190,7 @@ void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev, s
     g->now = now;
     g->logs = 0;
     g->sliced = false;
-    g->out = out;
-    if (out->bytes.limit_bytes == 0) /* the caller's struct begins zeroed */
-        arena_init(&out->bytes, ARENA_NO_LIMIT);
+    out_begin(g, out);
     if (ev->kind == GOSSIP_START)
         start(g);
     if (g->started || ev->kind == GOSSIP_KEYRING)

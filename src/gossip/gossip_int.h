@@ -257,6 +257,7 @@ static inline struct buf *new_message(struct gossip *g)
 }
 
 /* out.c */
+void out_begin(struct gossip *g, struct gossip_out *out); /* effects go there until g->out is NULL again */
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
 struct str effect_bytes(struct gossip *g, struct str s); /* a copy that lives as long as the effects */
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);

@@ -20,6 +20,13 @@ void gossip_out_deinit(struct gossip_out *out)
     *out = (struct gossip_out){ 0 };
 }
 
+void out_begin(struct gossip *g, struct gossip_out *out)
+{
+    g->out = out;
+    if (out->bytes.limit_bytes == 0) /* the caller's struct begins zeroed */
+        arena_init(&out->bytes, ARENA_NO_LIMIT);
+}
+
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind)
 {
     struct gossip_out *out = g->out;

@@ -827,7 +827,7 @@ void world_prefill(struct world *w)
             gossip_out_reset(&out);
         }
         (void)queue_prune(&g->membership, 0);
-        out_end(g);
+        g->out = NULL;
         gossip_out_deinit(&out);
     }
 }
