@@ -170,6 +170,26 @@ static void a_warm_writer_allocates_nothing(void **state)
     buf_deinit(&out);
 }
 
+static void a_key_comes_with_any_kind_of_value(void **state)
+{
+    (void)state;
+    struct buf out = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &out);
+    jw_object(&w);
+    jw_kv_i64(&w, STR("i"), -1);
+    jw_kv_u64(&w, STR("u"), UINT64_MAX);
+    jw_key_object(&w, STR("o"));
+    jw_kv_f64(&w, STR("f"), 0.5);
+    jw_kv_bool(&w, STR("b"), true);
+    jw_object_end(&w);
+    jw_key_array(&w, STR("a"));
+    jw_array_end(&w);
+    jw_object_end(&w);
+    assert_string_equal(out.p, "{\"i\":-1,\"u\":18446744073709551615,\"o\":{\"f\":0.5,\"b\":true},\"a\":[]}");
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +200,7 @@ int main(void)
         cmocka_unit_test(a_pair_reads_as_its_key_and_its_string),
         cmocka_unit_test(a_full_buffer_takes_no_pair),
         cmocka_unit_test(a_warm_writer_allocates_nothing),
+        cmocka_unit_test(a_key_comes_with_any_kind_of_value),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

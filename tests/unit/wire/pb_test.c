@@ -157,6 +157,23 @@ static void packed_fields_walk_to_their_end(void **state)
     assert_true(failed);
 }
 
+static void fields_are_found_by_their_number(void **state)
+{
+    (void)state;
+    const struct str message = STR("\x0a\x01x\x08\x05\x12\x01y\x0a\x01z\x20\x07"); /* 1: "x", 1: 5, 2: "y", 1: "z", 4: 7 */
+    struct pb_reader r;
+    struct pb_field v[4];
+    struct str bytes;
+    pb_reader_init(&r, message);
+    assert_true(pb_next_bytes(&r, 1, &bytes) && str_eq(bytes, STR("x")));
+    assert_true(pb_next_bytes(&r, 1, &bytes) && str_eq(bytes, STR("z")));
+    assert_false(pb_next_bytes(&r, 1, &bytes) || r.failed);
+    assert_true(pb_last_fields(message, v, ARRAY_LEN(v)));
+    assert_true(str_eq(v[1].bytes, STR("z")) && str_eq(v[2].bytes, STR("y")) && v[3].bytes.n == 0 && v[3].value == 0);
+    assert_false(pb_last_fields(str_sub(message, 0, 7), v, ARRAY_LEN(v)));
+    assert_int_equal(v[1].value, 5);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -167,6 +184,7 @@ int main(void)
         cmocka_unit_test(damaged_messages_fail),
         cmocka_unit_test(groups_are_passed_over),
         cmocka_unit_test(packed_fields_walk_to_their_end),
+        cmocka_unit_test(fields_are_found_by_their_number),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
