@@ -474,7 +474,8 @@ static void bad_line(struct smtp_dialogue *d, const char *what)
     struct buf b = { 0 };
     buf_c(&b, what);
     go_quote(&b, str_sub(buf_view(&d->line), 0, 200));
-    fail(d, b.p);
+    if (d->state != SMTP_QUIT && d->state != SMTP_AUTH_ABORT) /* there the result stands already */
+        fail(d, b.p);
     buf_deinit(&b);
     done(d); /* nothing more can be said to this server */
 }

@@ -308,6 +308,20 @@ static void a_reply_goes_on_until_a_line_with_its_own_code_ends_it(void **state)
     smtp_dialogue_deinit(&d);
 }
 
+static void nonsense_in_answer_to_quit_does_not_change_the_result(void **state)
+{
+    (void)state;
+    struct smtp_dialogue d;
+    struct smtp_job j = job();
+    play(&d, &j, false, "220 hi\n> EHLO me\n250 m\n" MAIL BODY "250 queued\n> QUIT\nbye");
+    assert_true(d.result.delivered);
+    assert_false(d.result.retry);
+    smtp_dialogue_deinit(&d);
+    play(&d, &j, false, "554 no\n> QUIT\nbye");
+    assert_string_equal(d.result.err.text, "create SMTP client: 554 no");
+    smtp_dialogue_deinit(&d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -321,6 +335,7 @@ int main(void)
         cmocka_unit_test(rendering_comes_after_authentication_and_dots_are_stuffed),
         cmocka_unit_test(an_address_cannot_break_out_of_its_line),
         cmocka_unit_test(endless_answers_end_the_dialogue),
+        cmocka_unit_test(nonsense_in_answer_to_quit_does_not_change_the_result),
         cmocka_unit_test(a_reply_goes_on_until_a_line_with_its_own_code_ends_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
