@@ -131,8 +131,10 @@ static void run(struct refresher *f)
             end_look(f, false, &err);
             return;
         }
-        r->answers = f->asks + f->round_start;
         r->answers_count = f->asks_count - f->round_start;
+        r->answers = arena_alloc_array(&f->arena, r->answers_count, sizeof *r->answers);
+        for (size_t i = 0; i < r->answers_count; i++) /* a copy: f->asks moves when a step asks while it reads */
+            r->answers[i] = f->asks[f->round_start + i];
         f->round_start = f->asks_count;
         f->open = r->answers_count;
         for (size_t i = 0; i < ASKS_AT_ONCE; i++)

@@ -70,6 +70,21 @@ static void addresses_of_linode_are_sorted_by_what_they_are(void **state)
     hand_end(&h);
 }
 
+static void several_lists_are_paged_side_by_side(void **state)
+{
+    static const char *const lists[] = { "/v4/linode/instances", "/v4/networking/ips", "/ipv6/ranges" };
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &linode_kind, "{}");
+    hand_start(&h);
+    for (int page = 1; page <= 12; page++)
+        for (size_t i = 0; i < ARRAY_LEN(lists); i++)
+            hand_reply(&h, lists[i], "{\"data\":[],\"pages\":12}");
+    assert_null(h.m->asks);
+    assert_true(h.m->received);
+    hand_end(&h);
+}
+
 static void a_failed_page_changes_nothing(void **state)
 {
     struct hand h;
@@ -308,6 +323,7 @@ int main(void)
         cmocka_unit_test(pages_are_asked_until_the_last_and_at_one_host),
         cmocka_unit_test(servers_of_hetzner_know_their_networks),
         cmocka_unit_test(addresses_of_linode_are_sorted_by_what_they_are),
+        cmocka_unit_test(several_lists_are_paged_side_by_side),
         cmocka_unit_test(a_failed_page_changes_nothing),
         cmocka_unit_test(a_service_account_signs_in_at_google),
         cmocka_unit_test(instances_of_oracle_are_where_their_primary_interface_is),
