@@ -5,38 +5,16 @@
 
 /* ---- host:port ---- */
 
-/* Go's net.SplitHostPort, as far as it tells the cases apart, with upstream's rule for the port. */
-static bool split_host_port(struct str text, struct smtp_smarthost *out, struct err *err)
-{
-    size_t colon = str_rfind_byte(text, ':');
-    if (colon == STR_NPOS)
-        return err_set(err, ERR_INVALID, "address %.*s: missing port in address", STR_ARG(text));
-    struct str host = str_sub(text, 0, colon);
-    if (host.n && host.p[0] == '[') {
-        size_t end = str_find_byte(text, ']');
-        if (end == STR_NPOS)
-            return err_set(err, ERR_INVALID, "address %.*s: missing ']' in address", STR_ARG(text));
-        if (end + 1 != colon)
-            return err_set(err, ERR_INVALID, "address %.*s: %s", STR_ARG(text),
-                           end + 1 == text.n ? "missing port in address" : "too many colons in address");
-        host = str_sub(text, 1, end - 1);
-    } else if (str_find_byte(host, ':') != STR_NPOS) {
-        return err_set(err, ERR_INVALID, "address %.*s: too many colons in address", STR_ARG(text));
-    }
-    if (str_find_byte(host, '[') != STR_NPOS)
-        return err_set(err, ERR_INVALID, "address %.*s: unexpected '[' in address", STR_ARG(text));
-    if (str_find_byte(host, ']') != STR_NPOS)
-        return err_set(err, ERR_INVALID, "address %.*s: unexpected ']' in address", STR_ARG(text));
-    *out = (struct smtp_smarthost){ host, str_from(text, colon + 1) };
-    if (out->port.n == 0)
-        return err_set(err, ERR_INVALID, "address %s: port cannot be empty", bind_quote(text).text);
-    return true;
-}
-
 static bool smarthost_read(struct binding *b, struct str text, void *out, struct err *err)
 {
+    struct smtp_smarthost *h = out;
+    const char *why;
     (void)b;
-    return text.n == 0 || split_host_port(text, out, err);
+    if (text.n == 0)
+        return true;
+    if (!host_port_split(text, &h->host, &h->port, &why))
+        return err_set(err, ERR_INVALID, "address %.*s: %s", STR_ARG(text), why);
+    return h->port.n || err_set(err, ERR_INVALID, "address %s: port cannot be empty", bind_quote(text).text);
 }
 
 static void smarthost_emit(struct yaml_emitter *e, const void *value)

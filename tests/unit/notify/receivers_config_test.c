@@ -72,6 +72,8 @@ static void host_and_port_are_told_apart(void **state)
         { "[::1]", NULL, NULL, "address [::1]: missing port in address" },
         { "[::1:25", NULL, NULL, "address [::1:25: missing ']' in address" },
         { "h]:25", NULL, NULL, "address h]:25: unexpected ']' in address" },
+        { "h:[25", NULL, NULL, "address h:[25: unexpected '[' in address" },
+        { "[a]b:25", NULL, NULL, "address [a]b:25: missing port in address" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct smtp_smarthost h = { 0 };
