@@ -14,8 +14,5 @@ enum rsa_hash { RSA_SHA256, RSA_SHA384, RSA_SHA512 };
 /* Appends the signature of `message`. */
 MUST_CHECK bool rsa_sign(struct str key_pem, enum rsa_hash hash, struct str message, struct buf *signature,
                          struct err *err);
-/* True if `signature` is one of `message` by the private or public key in PEM. */
-MUST_CHECK bool rsa_verify(struct str key_pem, enum rsa_hash hash, struct str message, struct str signature,
-                           struct err *err);
 
 #endif

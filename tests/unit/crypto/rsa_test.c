@@ -58,8 +58,25 @@ static int teardown(void **state)
     return 0;
 }
 
+static gnutls_datum_t datum_of(struct str s)
+{
+    return (gnutls_datum_t){ (unsigned char *)(uintptr_t)s.p, (unsigned)s.n };
+}
+
+static bool verifies(gnutls_sign_algorithm_t scheme, struct str message, struct str signature)
+{
+    gnutls_datum_t pem = datum_of(buf_view(&public_pem)), data = datum_of(message), sig = datum_of(signature);
+    gnutls_pubkey_t key;
+    assert_int_equal(gnutls_pubkey_init(&key), 0);
+    assert_int_equal(gnutls_pubkey_import(key, &pem, GNUTLS_X509_FMT_PEM), 0);
+    int rc = gnutls_pubkey_verify_data2(key, scheme, 0, &data, &sig);
+    gnutls_pubkey_deinit(key);
+    return rc >= 0;
+}
+
 static void signatures_verify_with_the_public_key(void **state)
 {
+    static const gnutls_sign_algorithm_t schemes[] = { GNUTLS_SIGN_RSA_SHA256, GNUTLS_SIGN_RSA_SHA384, GNUTLS_SIGN_RSA_SHA512 };
     (void)state;
     for (int hash = RSA_SHA256; hash <= RSA_SHA512; hash++) {
         struct buf a = { 0 }, b = { 0 };
@@ -68,13 +85,9 @@ static void signatures_verify_with_the_public_key(void **state)
         assert_true(rsa_sign(buf_view(&pkcs8), (enum rsa_hash)hash, STR("header.payload"), &b, &err));
         assert_int_equal(a.n, 256);
         assert_true(str_eq(buf_view(&a), buf_view(&b))); /* the scheme is deterministic */
-        assert_true(rsa_verify(buf_view(&public_pem), (enum rsa_hash)hash, STR("header.payload"), buf_view(&a), &err));
-        assert_true(rsa_verify(buf_view(&pkcs8), (enum rsa_hash)hash, STR("header.payload"), buf_view(&a), &err));
-        assert_false(rsa_verify(buf_view(&public_pem), (enum rsa_hash)hash, STR("header.payloae"), buf_view(&a), &err));
-        enum rsa_hash other = hash == RSA_SHA256 ? RSA_SHA512 : RSA_SHA256;
-        assert_false(rsa_verify(buf_view(&public_pem), other, STR("header.payload"), buf_view(&a), &err));
-        a.p[100] ^= 1;
-        assert_false(rsa_verify(buf_view(&public_pem), (enum rsa_hash)hash, STR("header.payload"), buf_view(&a), &err));
+        assert_true(verifies(schemes[hash], STR("header.payload"), buf_view(&a)));
+        assert_false(verifies(schemes[hash], STR("header.payloae"), buf_view(&a)));
+        assert_false(verifies(schemes[(hash + 1) % 3], STR("header.payload"), buf_view(&a)));
         buf_deinit(&a);
         buf_deinit(&b);
     }
@@ -94,7 +107,6 @@ static void other_keys_are_refused(void **state)
         assert_true(str_starts(err_text(&err), STR("private key: ")));
     }
     assert_int_equal(out.n, 0);
-    assert_false(rsa_verify(STR("no key"), RSA_SHA256, STR("x"), STR("y"), &err));
 }
 
 int main(void)

@@ -142,7 +142,10 @@ static void an_assertion_is_signed_and_carries_the_configured_claims(void **stat
                "{\"iss\":\"my id\",\"aud\":\"http://t/token\",\"jti\":\"jti-1\",\"scope\":\"read write all\",\"iat\":1000,\"exp\":1600,"
                "\"sub\":\"other\",\"n\":3,\"list\":[\"a\",true,null,1.5],\"deep\":{\"k\":\"v\"}}");
     struct str signed_part = str_sub(jwt, 0, head.n + 1 + claims.n);
-    assert_true(rsa_verify(pem_text, RSA_SHA384, signed_part, decode(&a, rest), &err));
+    struct buf signature = { 0 }; /* the scheme is deterministic */
+    assert_true(rsa_sign(pem_text, RSA_SHA384, signed_part, &signature, &err));
+    assert_true(str_eq(buf_view(&signature), decode(&a, rest)));
+    buf_deinit(&signature);
     assert_false(oauth_jwt_form(&a, &c, STR("no key"), (struct wire_time){ 1000, 0 }, STR("j"), &form, &err));
     yaml_doc_deinit(&doc);
     gnutls_free(pem.data);
