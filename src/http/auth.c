@@ -4,45 +4,10 @@
 #include "base/clock.h"
 #include "crypto/hash.h"
 #include "wire/base64.h"
+#include "yaml/bind.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-static const char base64_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-/* Padded base64; line ends are skipped, as Go does. Not wire/'s, which would leave a password on the heap. */
-static bool base64_read(struct str s, char *out, size_t *n)
-{
-    uint32_t v = 0;
-    unsigned digits = 0, pads = 0;
-    *n = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == '\r' || s.p[i] == '\n')
-            continue;
-        if (s.p[i] == '=') {
-            pads++;
-            continue;
-        }
-        const char *at = s.p[i] ? strchr(base64_digits, s.p[i]) : NULL;
-        if (!at || pads)
-            return false;
-        v = v << 6 | (uint32_t)(at - base64_digits);
-        digits++;
-        if (digits % 4 == 0) {
-            out[(*n)++] = (char)(v >> 16);
-            out[(*n)++] = (char)(v >> 8);
-            out[(*n)++] = (char)v;
-        }
-    }
-    unsigned rest = digits % 4;
-    if (rest == 1 || pads != (4 - rest) % 4)
-        return false;
-    if (rest >= 2)
-        out[(*n)++] = (char)(rest == 2 ? v >> 4 : v >> 10);
-    if (rest == 3)
-        out[(*n)++] = (char)(v >> 2);
-    return true;
-}
 
 void http_basic_write(struct buf *b, struct str user, struct str password)
 {
@@ -60,12 +25,11 @@ bool http_basic_parse(struct arena *a, struct str value, struct str *user, struc
 {
     if (value.n < 6 || !str_eq_nocase(str_sub(value, 0, 6), STR("Basic ")))
         return false;
-    struct str text = str_from(value, 6);
-    char *p = arena_try_alloc(a, text.n + 3);
-    size_t n;
-    if (!p || !base64_read(text, p, &n))
-        return false;
-    struct str pair = str_of(p, n);
+    struct buf plain = { 0 };
+    char *p = base64_decode(str_from(value, 6), BASE64_STD, &plain) ? arena_try_alloc(a, plain.n + 1) : NULL;
+    struct str pair = p ? str_of(memcpy(p, plain.p, plain.n), plain.n) : STR_EMPTY;
+    explicit_bzero(plain.p, plain.capacity); /* no password is left on the heap */
+    buf_deinit(&plain);
     size_t colon = str_find_byte(pair, ':');
     if (colon == STR_NPOS)
         return false;
@@ -75,15 +39,6 @@ bool http_basic_parse(struct arena *a, struct str value, struct str *user, struc
 }
 
 /* ---- Signature Version 4 ---- */
-
-struct signed_header {
-    struct str name, value; /* name in lower case */
-};
-
-static int compare_headers(const void *a, const void *b)
-{
-    return str_cmp(((const struct signed_header *)a)->name, ((const struct signed_header *)b)->name);
-}
 
 static int compare_params(const void *a, const void *b)
 {
@@ -153,13 +108,13 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct
         out[out_count++] = (struct http_header){ STR("X-Amz-Security-Token"), cred->session_token };
 
     size_t n = 0, capacity = req->headers_count + out_count + 1;
-    struct signed_header *h = arena_alloc_array(a, capacity, sizeof *h);
-    h[n++] = (struct signed_header){ STR("host"), signed_host(a, req->url) };
+    struct str_pair *h = arena_alloc_array(a, capacity, sizeof *h);
+    h[n++] = (struct str_pair){ STR("host"), signed_host(a, req->url) };
     for (size_t i = 0; i < req->headers_count; i++)
-        h[n++] = (struct signed_header){ arena_lower(a, req->headers[i].name), req->headers[i].value };
+        h[n++] = (struct str_pair){ arena_lower(a, req->headers[i].name), req->headers[i].value };
     for (size_t i = 0; i < out_count; i++)
-        h[n++] = (struct signed_header){ arena_lower(a, out[i].name), out[i].value };
-    qsort(h, n, sizeof *h, compare_headers);
+        h[n++] = (struct str_pair){ arena_lower(a, out[i].name), out[i].value };
+    str_map_sort(h, n);
 
     struct buf names = { 0 }, canonical = { 0 }, path = { 0 };
     buf_str(&canonical, req->method);
@@ -175,8 +130,8 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct
     canonical_query(a, &canonical, req->url->raw_query);
     buf_byte(&canonical, '\n');
     for (size_t i = 0; i < n; i++) {
-        buf_printf(&names, "%s%.*s", i ? ";" : "", STR_ARG(h[i].name));
-        buf_str(&canonical, h[i].name);
+        buf_printf(&names, "%s%.*s", i ? ";" : "", STR_ARG(h[i].key));
+        buf_str(&canonical, h[i].key);
         buf_byte(&canonical, ':');
         canonical_value(&canonical, h[i].value);
         buf_byte(&canonical, '\n');
@@ -200,11 +155,9 @@ size_t sigv4_sign(struct arena *a, const struct sigv4_request *req, const struct
     struct buf value = { 0 };
     buf_printf(&value, "AWS4-HMAC-SHA256 Credential=%.*s/%.*s, SignedHeaders=%.*s, Signature=", STR_ARG(cred->access_key),
                STR_ARG(scope), STR_ARG(buf_view(&names)));
-    for (size_t i = 0; i < sizeof k; i++)
-        buf_printf(&value, "%02x", k[i]);
-    out[out_count++] = (struct http_header){ STR("Authorization"), arena_str(a, buf_view(&value)) };
+    hex_encode(str_of((const char *)k, sizeof k), &value);
+    out[out_count++] = (struct http_header){ STR("Authorization"), arena_str_take(a, &value) };
     ASSERT(out_count <= SIGV4_HEADERS_MAX);
-    buf_deinit(&value);
     buf_deinit(&to_sign);
     buf_deinit(&canonical);
     buf_deinit(&names);

@@ -14,7 +14,7 @@
 
 #include "base/num.h"
 #include "http/ip.h"
-#include "json/reader.h"
+#include "http/json_members.h"
 
 #include <stdio.h>
 
@@ -122,14 +122,12 @@ bool aws_signed_post(const struct aws_world *w, const struct sigv4_credentials *
     return aws_sign(w, credentials, region, service, next, err);
 }
 
-/* base and path joined by exactly one slash. */
+/* The path begins with a slash, and base may end with some. */
 static struct str join_url(struct arena *a, struct str base, struct str path)
 {
     while (str_ends(base, STR("/")))
         base.n--;
-    while (str_starts(path, STR("/")))
-        path = str_from(path, 1);
-    return arena_printf(a, "%.*s/%.*s", STR_ARG(base), STR_ARG(path));
+    return arena_printf(a, "%.*s%.*s", STR_ARG(base), STR_ARG(path));
 }
 
 static struct str sts_url(const struct aws_credentials *c, const struct aws_world *w)
@@ -137,8 +135,7 @@ static struct str sts_url(const struct aws_credentials *c, const struct aws_worl
     struct str own = aws_endpoint(w, "STS");
     if (own.n > 0)
         return aws_url(w->arena, own);
-    return arena_printf(w->arena, "https://sts%s.%.*s.amazonaws.com%s/", c->config->use_fips_sts_endpoint ? "-fips" : "",
-                        STR_ARG(c->region), str_starts(c->region, STR("cn-")) ? ".cn" : "");
+    return aws_service_url(w, c->config->use_fips_sts_endpoint ? "sts-fips" : "sts", c->region);
 }
 
 struct str aws_element(struct str xml, const char *name)
@@ -186,13 +183,6 @@ static struct str session_name(const struct aws_world *w)
     return arena_printf(w->arena, "%lld%09d", (long long)w->now.s, (int)w->now.ns);
 }
 
-static struct str form(const struct aws_world *w, struct buf *b)
-{
-    struct str s = arena_str(w->arena, buf_view(b));
-    buf_deinit(b);
-    return s;
-}
-
 /* The source has spoken: value is it, or signs for the role. */
 static enum aws_step have_source(struct aws_credentials *c, const struct aws_world *w, struct aws_request *next,
                                      struct err *err)
@@ -212,7 +202,8 @@ static enum aws_step have_source(struct aws_credentials *c, const struct aws_wor
     http_form_add(&b, "RoleArn", config->role_arn);
     http_form_add(&b, "RoleSessionName", session_name(w));
     http_form_add(&b, "Version", STR("2011-06-15"));
-    return aws_signed_post(w, &c->value, c->region, "sts", c->http, sts_url(c, w), form(w, &b), next, err)
+    return aws_signed_post(w, &c->value, c->region, "sts", c->http, sts_url(c, w), arena_str_take(w->arena, &b), next,
+                           err)
                ? AWS_ASK
                : AWS_FAILED;
 }
@@ -240,7 +231,7 @@ static enum aws_step ask_web_identity(struct aws_credentials *c, const struct aw
     http_form_add(&b, "RoleSessionName", name.n > 0 ? name : session_name(w));
     http_form_add(&b, "Version", STR("2011-06-15"));
     http_form_add(&b, "WebIdentityToken", token);
-    form_request(next, c->http, sts_url(c, w), form(w, &b));
+    form_request(next, c->http, sts_url(c, w), arena_str_take(w->arena, &b));
     return AWS_ASK;
 }
 
@@ -286,29 +277,13 @@ static bool container_host_is_local(struct str host)
     return ip_parse(host, &ip) && ip_is_loopback(&ip);
 }
 
-/* The value of the Authorization header; false with *why. */
-static bool container_token(const struct aws_world *w, struct str *token, struct err *err)
-{
-    struct err why = { 0 };
-    struct str path = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-    *token = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
-    if (path.n > 0 && !w->read_file(w->arg, path, token, &why)) {
-        none(err, "failed to read authorization token from %.*s: %s", STR_ARG(path), why.text);
-        return false;
-    }
-    if (str_find_byte(*token, '\r') != STR_NPOS || str_find_byte(*token, '\n') != STR_NPOS) {
-        none(err, "authorization token contains invalid newline sequence");
-        return false;
-    }
-    return true;
-}
-
 static enum aws_step ask_container(struct aws_credentials *c, const struct aws_world *w, struct str url,
                                        struct aws_request *next, struct err *err)
 {
     struct http_url parsed;
     struct err why = { 0 };
-    struct str token;
+    struct str token = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
+    struct str path = aws_environment(w, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
     c->cache_key = arena_printf(w->arena, "aws container\n%.*s", STR_ARG(url));
     if (recall(c, w))
         return have_source(c, w, next, err);
@@ -317,8 +292,10 @@ static enum aws_step ask_container(struct aws_credentials *c, const struct aws_w
     if (!str_eq_nocase(parsed.scheme, STR("https")) && !container_host_is_local(http_url_hostname(&parsed)))
         return none(err, "invalid endpoint host, \"%.*s\", only loopback/ecs/eks hosts are allowed.",
                     STR_ARG(http_url_hostname(&parsed)));
-    if (!container_token(w, &token, err))
-        return AWS_FAILED;
+    if (path.n > 0 && !w->read_file(w->arg, path, &token, &why))
+        return none(err, "failed to read authorization token from %.*s: %s", STR_ARG(path), why.text);
+    if (str_find_byte(token, '\r') != STR_NPOS || str_find_byte(token, '\n') != STR_NPOS)
+        return none(err, "authorization token contains invalid newline sequence");
     c->state = STATE_CONTAINER;
     *next = (struct aws_request){ .method = STR("GET"), .url = url, .timeout_ms = CONTAINER_TIMEOUT_MS };
     add_header(next, STR("Accept"), STR("application/json"));
@@ -360,8 +337,9 @@ static enum aws_step ask_metadata(struct aws_credentials *c, const struct aws_wo
     if (recall(c, w))
         return have_source(c, w, next, err);
     c->state = STATE_METADATA_TOKEN;
-    *next = (struct aws_request){ .method = STR("PUT"), .timeout_ms = METADATA_TIMEOUT_MS,
-                                   .url = join_url(w->arena, c->metadata_url, STR("latest/api/token")) };
+    *next = (struct aws_request){ .method = STR("PUT"),
+                                  .timeout_ms = METADATA_TIMEOUT_MS,
+                                  .url = join_url(w->arena, c->metadata_url, STR("/latest/api/token")) };
     add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
     return AWS_ASK;
 }
@@ -397,25 +375,19 @@ static enum aws_step got_metadata_role(struct aws_credentials *c, const struct a
 static enum aws_step got_json(struct aws_credentials *c, const struct aws_world *w, const struct aws_answer *res,
                                   struct aws_request *next, struct err *err)
 {
-    struct json_reader r;
-    struct str key, expiration = STR_EMPTY, code = STR_EMPTY, message = STR_EMPTY;
+    struct str expiration = STR_EMPTY, code = STR_EMPTY, message = STR_EMPTY;
     struct err why = { 0 };
+    const struct json_member members[] = { { "AccessKeyId", .text = &c->value.access_key },
+                                           { "SecretAccessKey", .text = &c->value.secret_key },
+                                           { "Token", .text = &c->value.session_token },
+                                           { "Expiration", .text = &expiration },
+                                           { "Code", .text = &code },
+                                           { "Message", .text = &message },
+                                           { 0 } };
     if (res->status != 200)
         return none(err, "status %d", res->status);
     c->value = (struct sigv4_credentials){ 0 };
-    json_reader_init(&r, res->body, w->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        struct str *to = str_eq(key, STR("AccessKeyId"))       ? &c->value.access_key
-                         : str_eq(key, STR("SecretAccessKey")) ? &c->value.secret_key
-                         : str_eq(key, STR("Token"))           ? &c->value.session_token
-                         : str_eq(key, STR("Expiration"))      ? &expiration
-                         : str_eq(key, STR("Code"))            ? &code
-                         : str_eq(key, STR("Message"))         ? &message
-                                                               : NULL;
-        ok = to && jr_peek(&r) == JR_STRING ? jr_str(&r, to) : jr_skip(&r);
-    }
-    if (!jr_finish(&r, &why))
+    if (!members_parse(w->arena, res->body, members, MEMBERS_LENIENT, &why))
         return none(err, "%s", why.text);
     if (code.n > 0 && !str_eq_nocase(code, STR("Success")))
         return none(err, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));

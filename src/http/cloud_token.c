@@ -2,11 +2,11 @@
 
 #include "crypto/hash.h"
 #include "crypto/rsa.h"
+#include "http/json_members.h"
 #include "http/oauth.h"
 #include "http/url.h"
-#include "json/reader.h"
-#include "json/writer.h"
 #include "wire/base64.h"
+#include "json/writer.h"
 
 #define ASSERTION_TYPE "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 #define ASSERTION_S    600
@@ -82,14 +82,6 @@ static bool first_certificate(struct str pem, struct str *text)
     return at != STR_NPOS;
 }
 
-static void put_part(struct buf *jwt, struct buf *json)
-{
-    if (jwt->n)
-        buf_byte(jwt, '.');
-    base64_encode(buf_view(json), BASE64_URL_RAW, jwt);
-    buf_reset(json);
-}
-
 static void write_head(struct buf *json, struct str certificate, struct str der, bool with_chain)
 {
     struct json_writer jw;
@@ -142,25 +134,15 @@ static bool sign_assertion(const struct token_world *w, const struct azuread_ide
     key = pem;
     if (i->certificate_key_path.n && !w->read_file(w->arg, i->certificate_key_path, &key, err))
         return err_wrap(err, "failed to read private key file");
-    struct buf der = { 0 }, json = { 0 }, jwt = { 0 }, signature = { 0 };
-    bool ok = (first_certificate(pem, &certificate) && base64_decode(certificate, BASE64_STD, &der)) ||
-              err_set(err, ERR_INVALID, "failed to parse certificate data: no certificate in PEM");
-    if (ok) {
-        write_head(&json, certificate, buf_view(&der), i->send_certificate_chain);
-        put_part(&jwt, &json);
-        write_claims(&json, w, i->client_id, url);
-        put_part(&jwt, &json);
-        ok = rsa_sign(key, RSA_SHA256, buf_view(&jwt), &signature, err);
+    struct buf der = { 0 }, head = { 0 }, claims = { 0 };
+    if (!first_certificate(pem, &certificate) || !base64_decode(certificate, BASE64_STD, &der)) {
+        buf_deinit(&der);
+        return err_set(err, ERR_INVALID, "failed to parse certificate data: no certificate in PEM");
     }
-    if (ok) {
-        put_part(&jwt, &signature);
-        *assertion = arena_str(w->arena, buf_view(&jwt));
-    }
-    buf_deinit(&der);
-    buf_deinit(&json);
-    buf_deinit(&jwt);
-    buf_deinit(&signature);
-    return ok;
+    struct arena *a = w->arena;
+    write_head(&head, certificate, arena_str_take(a, &der), i->send_certificate_chain);
+    write_claims(&claims, w, i->client_id, url);
+    return oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key, RSA_SHA256, assertion, err);
 }
 
 /* What Microsoft's libraries look for, in this order: the environment, a projected token, the machine. */
@@ -222,55 +204,33 @@ static bool find_file(const struct token_world *w, struct str path, struct str *
     return false;
 }
 
-struct google_file {
-    struct str type, token_uri, client_email, private_key_id, private_key, client_id, client_secret, refresh_token;
-};
-
-static bool read_credentials(struct arena *a, struct str text, struct google_file *f, struct err *err)
+/* The form that makes a token of what a file of credentials holds. */
+static bool write_form(const struct token_world *w, struct str text, struct str scope, struct token_request *q,
+                       struct err *err)
 {
-    const struct {
-        const char *key;
-        struct str *into;
-    } members[] = {
-        { "type", &f->type }, { "token_uri", &f->token_uri }, { "client_email", &f->client_email },
-        { "private_key_id", &f->private_key_id }, { "private_key", &f->private_key }, { "client_id", &f->client_id },
-        { "client_secret", &f->client_secret }, { "refresh_token", &f->refresh_token },
-    };
-    struct json_reader r;
-    struct str key;
-    for (size_t i = 0; i < ARRAY_LEN(members); i++)
-        *members[i].into = STR_EMPTY;
-    json_reader_init(&r, text, a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
-        size_t i = 0;
-        while (i < ARRAY_LEN(members) && !str_eq(key, str_c(members[i].key)))
-            i++;
-        if (i < ARRAY_LEN(members) && jr_peek(&r) == JR_STRING)
-            jr_str(&r, members[i].into);
-        else
-            jr_skip(&r);
-    }
-    return jr_finish(&r, err);
-}
-
-static bool write_form(const struct token_world *w, const struct google_file *file, struct str scope, struct token_request *q, struct err *err)
-{
-    struct str type = file->type, url = file->token_uri;
-    q->url = url.n ? arena_str(w->arena, url) : STR("https://oauth2.googleapis.com/token");
-    if (str_eq(type, STR("service_account"))) {
-        const struct http_oauth2_config jwt = { .grant_type = STR(HTTP_OAUTH2_GRANT_JWT), .iss = file->client_email,
-                                                .client_certificate_key_id = file->private_key_id,
-                                                .token_url = q->url, .scopes = { &scope, 1 } };
-        return oauth_jwt_form(w->arena, &jwt, file->private_key, w->now, w->id, &q->form, err);
-    }
+    struct str type = STR_EMPTY, key = STR_EMPTY, client = STR_EMPTY, secret = STR_EMPTY, refresh = STR_EMPTY;
+    struct http_oauth2_config jwt = { .grant_type = STR(HTTP_OAUTH2_GRANT_JWT), .scopes = { &scope, 1 } };
+    const struct json_member members[] = { { "type", .text = &type },
+                                           { "token_uri", .text = &q->url },
+                                           { "client_email", .text = &jwt.iss },
+                                           { "private_key_id", .text = &jwt.client_certificate_key_id },
+                                           { "private_key", .text = &key },
+                                           { "client_id", .text = &client },
+                                           { "client_secret", .text = &secret },
+                                           { "refresh_token", .text = &refresh },
+                                           { 0 } };
+    if (!members_parse(w->arena, text, members, MEMBERS_LENIENT, err))
+        return false;
+    jwt.token_url = q->url = q->url.n ? arena_str(w->arena, q->url) : STR("https://oauth2.googleapis.com/token");
+    if (str_eq(type, STR("service_account")))
+        return oauth_jwt_form(w->arena, &jwt, key, w->now, w->id, &q->form, err);
     if (!str_eq(type, STR("authorized_user")))
         return err_set(err, ERR_INVALID, "credentials of the type \"%.*s\" are not supported", STR_ARG(type));
     struct buf form = { 0 };
-    http_form_add(&form, "client_id", file->client_id);
-    http_form_add(&form, "client_secret", file->client_secret);
+    http_form_add(&form, "client_id", client);
+    http_form_add(&form, "client_secret", secret);
     http_form_add(&form, "grant_type", STR("refresh_token"));
-    http_form_add(&form, "refresh_token", file->refresh_token);
+    http_form_add(&form, "refresh_token", refresh);
     q->form = arena_str_take(w->arena, &form);
     return true;
 }
@@ -282,11 +242,8 @@ bool token_request_google(const struct token_world *w, const struct google_ident
     if (!text.n && !find_file(w, c->credentials_file, &text, err))
         return err_wrap(err, "error finding default Google credentials");
     *q = (struct token_request){ 0 };
-    if (text.n) {
-        struct google_file file;
-        return (read_credentials(w->arena, text, &file, err) && write_form(w, &file, c->scope, q, err)) ||
-               err_wrap(err, "error reading Google credentials");
-    }
+    if (text.n)
+        return write_form(w, text, c->scope, q, err) || err_wrap(err, "error reading Google credentials");
     buf_c(&url, "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token?scopes=");
     http_query_escape(&url, c->scope);
     q->url = arena_str_take(w->arena, &url);

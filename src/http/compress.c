@@ -10,52 +10,41 @@ enum {
     SLICE_BYTES = 64 * 1024, /* of the plain body, packed at a time */
 };
 
-struct coding {
-    struct str name;
-    void *(*begin)(int level);
-    void (*write)(void *packer, struct str in, bool last, struct buf *out);
-    void (*end)(void *packer);
+enum coding { GZIP, DEFLATE, ZSTD, CODINGS };
+
+static const struct str codings[CODINGS] = { STR_INIT("gzip"), STR_INIT("deflate"), STR_INIT("zstd") };
+
+struct packer { /* one of the two */
+    struct deflater *deflater;
+    struct zstd_packer *zstd;
 };
 
-static void *begin_gzip(int level)
+static struct packer packer_new(enum coding c)
 {
-    return deflater_new(DEFLATE_GZIP, level);
-}
-static void *begin_deflate(int level)
-{
-    return deflater_new(DEFLATE_ZLIB, level);
-}
-static void write_deflated(void *packer, struct str in, bool last, struct buf *out)
-{
-    deflater_write(packer, in, last, out);
-}
-static void end_deflated(void *packer)
-{
-    deflater_free(packer);
-}
-static void *begin_zstd(int level)
-{
-    return zstd_packer_new(level);
-}
-static void write_zstd(void *packer, struct str in, bool last, struct buf *out)
-{
-    zstd_packer_write(packer, in, last, out);
-}
-static void end_zstd(void *packer)
-{
-    zstd_packer_free(packer);
+    if (c == ZSTD)
+        return (struct packer){ .zstd = zstd_packer_new(LEVEL) };
+    return (struct packer){ .deflater = deflater_new(c == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
 }
 
-static const struct coding codings[] = {
-    { STR_INIT("gzip"), begin_gzip, write_deflated, end_deflated },
-    { STR_INIT("deflate"), begin_deflate, write_deflated, end_deflated },
-    { STR_INIT("zstd"), begin_zstd, write_zstd, end_zstd },
-};
+static void packer_write(struct packer p, struct str in, bool last, struct buf *out)
+{
+    if (p.zstd)
+        zstd_packer_write(p.zstd, in, last, out);
+    else
+        deflater_write(p.deflater, in, last, out);
+}
+
+static void packer_free(struct packer p)
+{
+    if (p.zstd)
+        zstd_packer_free(p.zstd);
+    else
+        deflater_free(p.deflater);
+}
 
 /* A pulled body on its way; in the arena of the request. */
 struct packed_body {
-    const struct coding *coding;
-    void *packer;
+    struct packer packer;
     struct buf plain;
     http_body_pull *pull;
     void *pull_arg;
@@ -73,29 +62,29 @@ static bool pull_packed(void *arg, struct buf *out, bool *done)
         if (!b->pull(b->pull_arg, &b->plain, done))
             return false;
     }
-    b->coding->write(b->packer, buf_view(&b->plain), *done, out);
+    packer_write(b->packer, buf_view(&b->plain), *done, out);
     return true;
 }
 
 static void end_packed(void *arg)
 {
     struct packed_body *b = arg;
-    b->coding->end(b->packer);
+    packer_free(b->packer);
     buf_deinit(&b->plain);
     if (b->pull_end)
         b->pull_end(b->pull_arg);
 }
 
-static const struct coding *choose(struct str accepted)
+static enum coding choose(struct str accepted)
 {
     struct str rest = accepted, one;
     while (str_split(&rest, ',', &one)) {
         struct str name = str_trim(str_sub(one, 0, str_find_byte(one, ';')));
-        for (size_t i = 0; i < ARRAY_LEN(codings); i++)
-            if (str_eq_nocase(name, codings[i].name) && http_accept_encoding_quality(accepted, codings[i].name) > 0)
-                return &codings[i];
+        for (enum coding c = 0; c < CODINGS; c++)
+            if (str_eq_nocase(name, codings[c]) && http_accept_encoding_quality(accepted, codings[c]) > 0)
+                return c;
     }
-    return NULL;
+    return CODINGS;
 }
 
 static bool may_shrink(const struct http_response *res)
@@ -126,22 +115,22 @@ static void vary_by_encoding(struct http_response *res)
 void http_response_compress(const struct http_request *req, struct http_response *res)
 {
     vary_by_encoding(res);
-    const struct coding *c = choose(http_request_header(req, STR("Accept-Encoding")));
-    if (!c || !may_shrink(res))
+    enum coding c = choose(http_request_header(req, STR("Accept-Encoding")));
+    if (c == CODINGS || !may_shrink(res))
         return;
-    http_response_header(res, STR("Content-Encoding"), c->name);
-    void *packer = c->begin(LEVEL);
+    http_response_header(res, STR("Content-Encoding"), codings[c]);
+    struct packer packer = packer_new(c);
     if (res->pull) {
         struct packed_body *b = ARENA_NEW(req->arena, struct packed_body);
-        *b = (struct packed_body){ c, packer, { 0 }, res->pull, res->pull_arg, res->pull_end };
+        *b = (struct packed_body){ packer, { 0 }, res->pull, res->pull_arg, res->pull_end };
         res->pull = pull_packed;
         res->pull_arg = b;
         res->pull_end = end_packed;
         return;
     }
     struct buf packed = { 0 };
-    c->write(packer, buf_view(&res->body), true, &packed);
-    c->end(packer);
+    packer_write(packer, buf_view(&res->body), true, &packed);
+    packer_free(packer);
     buf_deinit(&res->body);
     res->body = packed;
 }

@@ -16,9 +16,8 @@ static bool may_be_urlencoded(struct str method)
 /* The line at the start of *rest, without its end. */
 static struct str take_line(struct str *rest)
 {
-    size_t end = str_find_byte(*rest, '\n');
-    struct str line = str_sub(*rest, 0, end == STR_NPOS ? rest->n : end);
-    *rest = end == STR_NPOS ? str_from(*rest, rest->n) : str_from(*rest, end + 1);
+    struct str line = str_sub(*rest, 0, str_find_byte(*rest, '\n'));
+    *rest = str_from(*rest, line.n + 1);
     return str_ends(line, STR("\r")) ? str_sub(line, 0, line.n - 1) : line;
 }
 

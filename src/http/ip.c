@@ -5,96 +5,19 @@
 
 #include "base/num.h"
 
+#include <arpa/inet.h>
 #include <string.h>
 
-/* Four decimal fields without leading zeros. */
-static bool parse_v4(struct str s, uint8_t out[4])
-{
-    struct str rest = s, field;
-    size_t fields = 0;
-    while (str_split(&rest, '.', &field)) {
-        if (fields == 4 || field.n == 0 || field.n > 3 || (field.n > 1 && field.p[0] == '0'))
-            return false;
-        unsigned v = 0;
-        for (size_t i = 0; i < field.n; i++) {
-            if (!ascii_is_digit(field.p[i]))
-                return false;
-            v = v * 10 + (unsigned)(field.p[i] - '0');
-        }
-        if (v > 255)
-            return false;
-        out[fields++] = (uint8_t)v;
-    }
-    return fields == 4;
-}
-
-/* One group of up to four hex digits at *at. */
-static bool parse_group(struct str s, size_t *at, unsigned *v)
-{
-    size_t start = *at;
-    *v = 0;
-    while (*at < s.n && ascii_is_xdigit(s.p[*at]) && *at - start < 5) {
-        *v = *v << 4 | (unsigned)ascii_xdigit_value(s.p[*at]);
-        (*at)++;
-    }
-    return *at > start && *at - start <= 4;
-}
-
-static bool parse_v6(struct str s, uint8_t out[16])
-{
-    size_t n = 0, at = 0, gap = SIZE_MAX;
-    memset(out, 0, 16);
-    if (s.n >= 2 && s.p[0] == ':' && s.p[1] == ':') {
-        gap = 0;
-        at = 2;
-        if (at == s.n)
-            return true;
-    }
-    while (n < 16) {
-        size_t start = at;
-        unsigned v;
-        if (!parse_group(s, &at, &v))
-            return false;
-        if (at < s.n && s.p[at] == '.') { /* an IPv4 tail */
-            if ((gap == SIZE_MAX && n != 12) || n + 4 > 16 || !parse_v4(str_from(s, start), out + n))
-                return false;
-            n += 4;
-            at = s.n;
-            break;
-        }
-        out[n++] = (uint8_t)(v >> 8);
-        out[n++] = (uint8_t)v;
-        if (at == s.n)
-            break;
-        if (s.p[at] != ':' || at + 1 == s.n)
-            return false;
-        at++;
-        if (s.p[at] == ':') {
-            if (gap != SIZE_MAX)
-                return false;
-            gap = n;
-            at++;
-            if (at == s.n)
-                break;
-        }
-    }
-    if (at != s.n)
-        return false;
-    if (gap == SIZE_MAX)
-        return n == 16;
-    if (n == 16)
-        return false; /* the gap must stand for something */
-    memmove(out + 16 - (n - gap), out + gap, n - gap);
-    memset(out + gap, 0, 16 - n);
-    return true;
-}
-
+/* inet_pton() is as strict as Go: no leading zeros, no zones, and a gap stands for one group at least. */
 bool ip_parse(struct str s, struct ip *ip)
 {
-    struct ip r = { 0 };
+    char text[INET6_ADDRSTRLEN] = { 0 };
     bool v6 = str_find_byte(s, ':') != STR_NPOS;
-    r.n = v6 ? 16 : 4;
-    if (v6 ? !parse_v6(s, r.b) : !parse_v4(s, r.b))
+    struct ip r = { .n = v6 ? 16 : 4 };
+    if (s.n == 0 || s.n >= sizeof text || str_find_byte(s, '\0') != STR_NPOS)
+        return false;
+    memcpy(text, s.p, s.n);
+    if (inet_pton(v6 ? AF_INET6 : AF_INET, text, r.b) != 1)
         return false;
     *ip = r;
     return true;

@@ -13,8 +13,6 @@
 #include "json/writer.h"
 #include "wire/base64.h"
 
-#include <stdlib.h>
-
 static const int64_t ASSERTION_LIFE_S = 600; /* as upstream: token endpoints refuse one that lives long */
 
 bool oauth_is_jwt(const struct http_oauth2_config *c)
@@ -30,11 +28,6 @@ struct form {
     size_t n;
 };
 
-static void form_init(struct form *f, struct arena *a, size_t capacity)
-{
-    *f = (struct form){ .arena = a, .v = arena_alloc_array(a, capacity, sizeof *f->v) };
-}
-
 /* A key stands once, with its last value: `endpoint_params` is how a grant of another type is asked for. */
 static void form_set(struct form *f, struct str key, struct str value)
 {
@@ -45,16 +38,11 @@ static void form_set(struct form *f, struct str key, struct str value)
     f->n += at == f->n;
 }
 
-static int compare_pairs(const void *a, const void *b)
-{
-    return str_cmp(((const struct str_pair *)a)->key, ((const struct str_pair *)b)->key);
-}
-
 /* Sorted by key, as Go's url.Values.Encode. */
 static struct str form_encode(struct form *f)
 {
     struct buf b = { 0 };
-    qsort(f->v, f->n, sizeof *f->v, compare_pairs);
+    str_map_sort(f->v, f->n);
     for (size_t i = 0; i < f->n; i++) {
         buf_c(&b, i ? "&" : "");
         http_query_escape(&b, f->v[i].key);
@@ -74,20 +62,23 @@ static struct str joined_scopes(struct arena *a, const struct http_oauth2_config
     return arena_str_take(a, &b);
 }
 
-static void add_endpoint_params(struct form *f, const struct http_oauth2_config *c)
+/* What both grants have; there is room for two more. */
+static struct form form_of(struct arena *a, const struct http_oauth2_config *c, struct str grant, struct str assertion)
 {
+    struct form f = { .arena = a, .v = arena_alloc_array(a, c->endpoint_params.n + 5, sizeof *f.v) };
+    form_set(&f, STR("grant_type"), grant);
+    if (assertion.n)
+        form_set(&f, STR("assertion"), assertion);
+    if (c->scopes.n)
+        form_set(&f, STR("scope"), joined_scopes(a, c));
     for (size_t i = 0; i < c->endpoint_params.n; i++)
-        form_set(f, c->endpoint_params.v[i].key, c->endpoint_params.v[i].value);
+        form_set(&f, c->endpoint_params.v[i].key, c->endpoint_params.v[i].value);
+    return f;
 }
 
 struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret, bool in_params)
 {
-    struct form f;
-    form_init(&f, a, c->endpoint_params.n + 4);
-    form_set(&f, STR("grant_type"), STR("client_credentials"));
-    if (c->scopes.n)
-        form_set(&f, STR("scope"), joined_scopes(a, c));
-    add_endpoint_params(&f, c);
+    struct form f = form_of(a, c, STR("client_credentials"), STR_EMPTY);
     if (in_params) {
         form_set(&f, STR("client_id"), c->client_id);
         if (secret.n)
@@ -102,11 +93,9 @@ struct str oauth_authorization(struct arena *a, const struct http_oauth2_config 
     http_query_escape(&id, c->client_id);
     http_query_escape(&pass, secret);
     http_basic_write(&b, buf_view(&id), buf_view(&pass));
-    struct str s = arena_str(a, buf_view(&b));
     buf_deinit(&id);
     buf_deinit(&pass);
-    buf_deinit(&b);
-    return s;
+    return arena_str_take(a, &b);
 }
 
 /* ---- Assertions ---- */
@@ -204,6 +193,20 @@ static const struct {
     { STR_INIT("RS512"), RSA_SHA512 },
 };
 
+bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem, enum rsa_hash hash,
+               struct str *jwt, struct err *err)
+{
+    struct buf b = { 0 }, signature = { 0 };
+    base64_encode(head, BASE64_URL_RAW, &b);
+    buf_byte(&b, '.');
+    base64_encode(claims, BASE64_URL_RAW, &b);
+    bool ok = rsa_sign(key_pem, hash, buf_view(&b), &signature, err);
+    buf_byte(&b, '.');
+    base64_encode(arena_str_take(a, &signature), BASE64_URL_RAW, &b);
+    *jwt = arena_str_take(a, &b);
+    return ok;
+}
+
 bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct str key_pem, struct wire_time now,
                     struct str id, struct str *form, struct err *err)
 {
@@ -211,7 +214,7 @@ bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct 
     for (size_t i = 0; i < ARRAY_LEN(algorithms); i++)
         if (str_eq(algorithms[i].name, c->signature_algorithm))
             alg = i;
-    struct buf head = { 0 }, claims = { 0 }, jwt = { 0 }, signature = { 0 };
+    struct buf head = { 0 }, claims = { 0 };
     struct json_writer w;
     json_writer_init(&w, &head);
     jw_object(&w);
@@ -221,27 +224,12 @@ bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct 
     jw_kv(&w, STR("typ"), STR("JWT"));
     jw_object_end(&w);
     write_claims(&claims, a, c, now, id);
-    base64_encode(buf_view(&head), BASE64_URL_RAW, &jwt);
-    buf_byte(&jwt, '.');
-    base64_encode(buf_view(&claims), BASE64_URL_RAW, &jwt);
-    bool ok = rsa_sign(key_pem, algorithms[alg].hash, buf_view(&jwt), &signature, err);
-    if (ok) {
-        buf_byte(&jwt, '.');
-        base64_encode(buf_view(&signature), BASE64_URL_RAW, &jwt);
-        struct form f;
-        form_init(&f, a, c->endpoint_params.n + 3);
-        form_set(&f, STR("grant_type"), STR(HTTP_OAUTH2_GRANT_JWT));
-        form_set(&f, STR("assertion"), arena_str(a, buf_view(&jwt)));
-        if (c->scopes.n)
-            form_set(&f, STR("scope"), joined_scopes(a, c));
-        add_endpoint_params(&f, c);
-        *form = form_encode(&f);
-    }
-    buf_deinit(&head);
-    buf_deinit(&claims);
-    buf_deinit(&jwt);
-    buf_deinit(&signature);
-    return ok;
+    struct str jwt;
+    if (!oauth_jwt(a, arena_str_take(a, &head), arena_str_take(a, &claims), key_pem, algorithms[alg].hash, &jwt, err))
+        return false;
+    struct form f = form_of(a, c, STR(HTTP_OAUTH2_GRANT_JWT), jwt);
+    *form = form_encode(&f);
+    return true;
 }
 
 /* ---- Answers ---- */
@@ -319,16 +307,10 @@ static bool fail_with(const struct answer *ans, int status, struct str body, str
 
 static struct str type_name(struct str type)
 {
-    static const struct {
-        struct str lower, proper;
-    } types[] = {
-        { STR_INIT("bearer"), STR_INIT("Bearer") },
-        { STR_INIT("mac"), STR_INIT("MAC") },
-        { STR_INIT("basic"), STR_INIT("Basic") },
-    };
+    static const struct str types[] = { STR_INIT("Bearer"), STR_INIT("MAC"), STR_INIT("Basic") };
     for (size_t i = 0; i < ARRAY_LEN(types); i++)
-        if (str_eq_nocase(type, types[i].lower))
-            return types[i].proper;
+        if (str_eq_nocase(type, types[i]))
+            return types[i];
     return type.n ? type : STR("Bearer");
 }
 
@@ -386,9 +368,7 @@ struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, 
         write_node(&w, c->claims);
     }
     hash_sha256_hex(buf_view(&b), &hex);
-    struct str key = arena_str(a, buf_view(&hex));
     explicit_bzero(b.p, b.n);
     buf_deinit(&b);
-    buf_deinit(&hex);
-    return key;
+    return arena_str_take(a, &hex);
 }

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/str.h"
+#include "crypto/rsa.h"
 #include "http/client_config.h"
 
 #include <stdbool.h>
@@ -29,6 +30,10 @@ struct str oauth_authorization(struct arena *a, const struct http_oauth2_config 
 /* The form with a signed assertion. `id` is the assertion's jti. Errors: the key. */
 MUST_CHECK bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct str key_pem,
                                struct wire_time now, struct str id, struct str *form, struct err *err);
+
+/* A signed JWT of a header and claims, which are JSON. Errors: the key. */
+MUST_CHECK bool oauth_jwt(struct arena *a, struct str head, struct str claims, struct str key_pem, enum rsa_hash hash,
+                          struct str *jwt, struct err *err);
 
 struct oauth_token {
     struct str authorization; /* "Bearer xyz", in the arena */

@@ -262,26 +262,10 @@ void http_answer_no_method(struct http_response *res, struct str allowed)
 
 static void escape_html(struct buf *b, struct str s)
 {
+    static const char *const entities[] = { "&amp;", "&lt;", "&gt;", "&#34;", "&#39;" };
     for (size_t i = 0; i < s.n; i++) {
-        switch (s.p[i]) {
-        case '&':
-            buf_c(b, "&amp;");
-            break;
-        case '<':
-            buf_c(b, "&lt;");
-            break;
-        case '>':
-            buf_c(b, "&gt;");
-            break;
-        case '"':
-            buf_c(b, "&#34;");
-            break;
-        case '\'':
-            buf_c(b, "&#39;");
-            break;
-        default:
-            buf_byte(b, s.p[i]);
-        }
+        size_t at = str_find_byte(STR("&<>\"'"), s.p[i]);
+        buf_str(b, at == STR_NPOS ? str_sub(s, i, 1) : str_c(entities[at]));
     }
 }
 

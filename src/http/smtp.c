@@ -11,13 +11,30 @@
 #include "crypto/hash.h"
 #include "wire/base64.h"
 
+#include <stdio.h>
 #include <string.h>
 
-static const char *const auth_names[] = { /* Go's %T, which Alertmanager prints */
-    [SMTP_AUTH_NONE] = "",
-    [SMTP_AUTH_CRAM_MD5] = "*smtp.cramMD5Auth",
-    [SMTP_AUTH_PLAIN] = "*smtp.plainAuth",
-    [SMTP_AUTH_LOGIN] = "*email.loginAuth",
+/* What a failure in a state is called. */
+static const char *const prefixes[SMTP_DONE + 1] = {
+    [SMTP_CONNECT] = "establish connection to server",
+    [SMTP_GREETING] = "create SMTP client",
+    [SMTP_EHLO] = "send EHLO command",
+    [SMTP_HELO] = "send EHLO command",
+    [SMTP_STARTTLS] = "send STARTTLS command",
+    [SMTP_HANDSHAKE] = "send STARTTLS command",
+    [SMTP_EHLO_TLS] = "send STARTTLS command",
+    [SMTP_MAIL] = "send MAIL command",
+    [SMTP_RCPT] = "send RCPT command",
+    [SMTP_DATA] = "send DATA command",
+    [SMTP_BODY] = "delivery failure",
+};
+
+static const char *const auth_prefixes[] = {
+                                             /* with Go's %T, which Alertmanager prints */
+    [SMTP_AUTH_NONE] = "find auth mechanism",
+    [SMTP_AUTH_CRAM_MD5] = "*smtp.cramMD5Auth auth",
+    [SMTP_AUTH_PLAIN] = "*smtp.plainAuth auth",
+    [SMTP_AUTH_LOGIN] = "*email.loginAuth auth",
 };
 
 void smtp_dialogue_init(struct smtp_dialogue *d, const struct smtp_job *job)
@@ -50,64 +67,27 @@ static void done(struct smtp_dialogue *d)
     d->want = SMTP_WANT_CLOSE;
 }
 
-static void set_failure(struct smtp_dialogue *d, bool retry, const char *prefix, const char *text)
+static void set_failure(struct smtp_dialogue *d, const char *text)
 {
-    d->result = (struct smtp_result){ .retry = retry };
-    err_set(&d->result.err, ERR_IO, "%s%s", prefix, text);
-}
-
-/* What a failure in this state is called. */
-static const char *prefix_of(const struct smtp_dialogue *d, char auth_prefix[64])
-{
-    switch (d->state) {
-    case SMTP_CONNECT:
-        return d->job->implicit_tls ? "establish TLS connection to server: " : "establish connection to server: ";
-    case SMTP_GREETING:
-        return "create SMTP client: ";
-    case SMTP_EHLO:
-    case SMTP_HELO:
-        return "send EHLO command: ";
-    case SMTP_STARTTLS:
-    case SMTP_HANDSHAKE:
-    case SMTP_EHLO_TLS:
-        return "send STARTTLS command: ";
-    case SMTP_AUTH:
-    case SMTP_AUTH_ABORT: {
-        size_t n = strlen(auth_names[d->auth]);
-        memcpy(auth_prefix, auth_names[d->auth], n);
-        memcpy(auth_prefix + n, " auth: ", 8);
-        return auth_prefix;
-    }
-    case SMTP_MAIL:
-        return "send MAIL command: ";
-    case SMTP_RCPT:
-        return "send RCPT command: ";
-    case SMTP_DATA:
-        return "send DATA command: ";
-    case SMTP_BODY:
-        return "delivery failure: ";
-    case SMTP_QUIT:
-    case SMTP_DONE:
-        break;
-    }
-    return "";
+    const char *prefix = d->state == SMTP_AUTH ? auth_prefixes[d->auth] : prefixes[d->state];
+    if (d->state == SMTP_CONNECT && d->job->implicit_tls)
+        prefix = "establish TLS connection to server";
+    ASSERT(prefix != NULL); /* E1 */
+    d->result = (struct smtp_result){ .retry = true };
+    err_set(&d->result.err, ERR_IO, "%s: %s", prefix, text);
 }
 
 static void fail(struct smtp_dialogue *d, const char *text)
 {
-    char auth_prefix[64];
-    set_failure(d, true, prefix_of(d, auth_prefix), text);
+    set_failure(d, text);
     quit(d);
 }
 
-/* An answer that was not what the command wanted: "535 5.7.8 bad credentials". */
-static void fail_reply(struct smtp_dialogue *d)
+static void abort_auth(struct smtp_dialogue *d, const char *text)
 {
-    char text[ERR_TEXT_MAX];
-    struct err e;
-    err_set(&e, ERR_IO, "%03d %.*s", d->reply_code, STR_ARG(buf_view(&d->reply)));
-    memcpy(text, e.text, sizeof text);
-    fail(d, text);
+    set_failure(d, text);
+    d->state = SMTP_AUTH_ABORT;
+    buf_c(&d->out, "*\r\n");
 }
 
 /* ---- Commands ---- */
@@ -117,41 +97,20 @@ static bool clean(struct str s)
     return str_find_byte(s, '\r') == STR_NPOS && str_find_byte(s, '\n') == STR_NPOS;
 }
 
-/* VERB<text>TAIL; false (and failed) if the text could break out of its line. */
-static bool command(struct smtp_dialogue *d, enum smtp_state next, const char *verb, struct str text, const char *tail)
+/* VERB<text>TAIL; it fails if the text could break out of its line. */
+static void command(struct smtp_dialogue *d, enum smtp_state next, const char *verb, struct str text, const char *tail)
 {
     d->state = next;
-    if (!clean(text)) {
+    if (clean(text))
+        buf_printf(&d->out, "%s%.*s%s\r\n", verb, STR_ARG(text), tail);
+    else
         fail(d, "smtp: A line must not contain CR or LF");
-        return false;
-    }
-    buf_printf(&d->out, "%s%.*s%s\r\n", verb, STR_ARG(text), tail);
-    return true;
 }
 
 static void say_hello(struct smtp_dialogue *d, enum smtp_state next)
 {
     struct str name = d->job->hello.n ? d->job->hello : STR("localhost");
     command(d, next, next == SMTP_HELO ? "HELO " : "EHLO ", name, "");
-}
-
-static const char base64_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-static bool base64_read(struct buf *b, struct str s)
-{
-    uint32_t v = 0;
-    unsigned digits = 0;
-    while (s.n && s.p[s.n - 1] == '=')
-        s.n--;
-    for (size_t i = 0; i < s.n; i++) {
-        const char *at = s.p[i] ? strchr(base64_digits, s.p[i]) : NULL;
-        if (!at)
-            return false;
-        v = v << 6 | (uint32_t)(at - base64_digits);
-        if (++digits % 4 != 1)
-            buf_byte(b, (char)(v >> (6 - 2 * ((digits - 1) % 4))));
-    }
-    return digits % 4 != 1;
 }
 
 static void send_base64(struct smtp_dialogue *d, struct str s)
@@ -172,11 +131,9 @@ static void start_mail(struct smtp_dialogue *d)
             return;
         }
     }
-    char tail[32] = ">";
-    if (d->offers_8bitmime)
-        strncat(tail, " BODY=8BITMIME", sizeof tail - strlen(tail) - 1);
-    if (d->offers_smtputf8)
-        strncat(tail, " SMTPUTF8", sizeof tail - strlen(tail) - 1);
+    char tail[32];
+    snprintf(tail, sizeof tail, ">%s%s", d->offers_8bitmime ? " BODY=8BITMIME" : "",
+             d->offers_smtputf8 ? " SMTPUTF8" : "");
     command(d, SMTP_MAIL, "MAIL FROM:<", d->rendered.from, tail);
 }
 
@@ -270,8 +227,7 @@ static void start_auth(struct smtp_dialogue *d)
     d->state = SMTP_AUTH;
     switch (d->auth) {
     case SMTP_AUTH_NONE:
-        set_failure(d, true, "find auth mechanism: ", why.p ? why.p : "");
-        quit(d);
+        fail(d, buf_view(&why).p);
         break;
     case SMTP_AUTH_CRAM_MD5:
         buf_c(&d->out, "AUTH CRAM-MD5\r\n");
@@ -289,14 +245,6 @@ static void start_auth(struct smtp_dialogue *d)
     buf_deinit(&why);
 }
 
-static void abort_auth(struct smtp_dialogue *d, const char *text)
-{
-    char prefix[64];
-    set_failure(d, true, prefix_of(d, prefix), text);
-    d->state = SMTP_AUTH_ABORT;
-    buf_c(&d->out, "*\r\n");
-}
-
 static void answer_cram(struct smtp_dialogue *d, struct str challenge)
 {
     uint8_t digest[MD5_BYTES];
@@ -304,8 +252,7 @@ static void answer_cram(struct smtp_dialogue *d, struct str challenge)
     hmac_md5(d->job->auth_secret, challenge, digest);
     buf_str(&b, d->job->auth_username);
     buf_byte(&b, ' ');
-    for (size_t i = 0; i < sizeof digest; i++)
-        buf_printf(&b, "%02x", digest[i]);
+    hex_encode(str_of((const char *)digest, sizeof digest), &b);
     send_base64(d, buf_view(&b));
     buf_deinit(&b);
 }
@@ -313,7 +260,10 @@ static void answer_cram(struct smtp_dialogue *d, struct str challenge)
 static void answer_challenge(struct smtp_dialogue *d)
 {
     struct buf challenge = { 0 };
-    if (!base64_read(&challenge, buf_view(&d->reply)))
+    struct str text = buf_view(&d->reply);
+    while (str_ends(text, STR("="))) /* any padding will do */
+        text.n--;
+    if (!clean(text) || !base64_decode(text, BASE64_STD_RAW, &challenge))
         abort_auth(d, "illegal base64 data in challenge");
     else if (d->auth == SMTP_AUTH_CRAM_MD5)
         answer_cram(d, buf_view(&challenge));
@@ -334,24 +284,17 @@ static void read_extensions(struct smtp_dialogue *d)
     struct str rest = buf_view(&d->reply), line;
     d->offers_starttls = d->offers_8bitmime = d->offers_smtputf8 = d->offers_auth = false;
     buf_reset(&d->mechanisms);
-    bool first = true;
+    (void)str_split(&rest, '\n', &line); /* the server's name */
     while (str_split(&rest, '\n', &line)) {
-        if (first) {
-            first = false;
-            continue;
-        }
-        size_t space = str_find_byte(line, ' ');
-        struct str name = str_sub(line, 0, space == STR_NPOS ? line.n : space);
-        if (str_eq(name, STR("STARTTLS"))) {
-            d->offers_starttls = true;
-        } else if (str_eq(name, STR("8BITMIME"))) {
-            d->offers_8bitmime = true;
-        } else if (str_eq(name, STR("SMTPUTF8"))) {
-            d->offers_smtputf8 = true;
-        } else if (str_eq(name, STR("AUTH"))) {
+        struct str name;
+        (void)str_split(&line, ' ', &name);
+        d->offers_starttls |= str_eq(name, STR("STARTTLS"));
+        d->offers_8bitmime |= str_eq(name, STR("8BITMIME"));
+        d->offers_smtputf8 |= str_eq(name, STR("SMTPUTF8"));
+        if (str_eq(name, STR("AUTH"))) {
             d->offers_auth = true;
             buf_reset(&d->mechanisms);
-            buf_str(&d->mechanisms, space == STR_NPOS ? STR_EMPTY : str_from(line, space + 1));
+            buf_str(&d->mechanisms, line);
         }
     }
 }
@@ -377,96 +320,68 @@ static void after_hello(struct smtp_dialogue *d)
     quit(d);
 }
 
+/* An answer that was not what the command wanted: "535 5.7.8 bad credentials". */
+static void refused(struct smtp_dialogue *d)
+{
+    char text[ERR_TEXT_MAX];
+    snprintf(text, sizeof text, "%03d %.*s", d->reply_code, STR_ARG(buf_view(&d->reply)));
+    (d->state == SMTP_AUTH ? abort_auth : fail)(d, text);
+}
+
+static void greeted(struct smtp_dialogue *d)
+{
+    say_hello(d, SMTP_EHLO);
+}
+
+static void extended(struct smtp_dialogue *d)
+{
+    read_extensions(d);
+    after_hello(d);
+}
+
+static void shake_hands(struct smtp_dialogue *d)
+{
+    d->state = SMTP_HANDSHAKE;
+    d->want = SMTP_WANT_TLS;
+}
+
+static void delivered(struct smtp_dialogue *d)
+{
+    d->result = (struct smtp_result){ .delivered = true };
+    quit(d);
+}
+
+static const struct {
+    enum smtp_state state;
+    int lowest, highest; /* code */
+    void (*go_on)(struct smtp_dialogue *d);
+} replies[] = {
+    { SMTP_GREETING, 220, 220, greeted },
+    { SMTP_EHLO, 250, 250, extended },
+    { SMTP_HELO, 250, 250, after_hello },
+    { SMTP_STARTTLS, 220, 220, shake_hands },
+    { SMTP_EHLO_TLS, 250, 250, extended },
+    { SMTP_AUTH, 334, 334, answer_challenge },
+    { SMTP_AUTH, 235, 235, start_mail },
+    { SMTP_AUTH_ABORT, 0, 999, quit },
+    { SMTP_MAIL, 250, 250, next_recipient },
+    { SMTP_RCPT, 250, 259, next_recipient },
+    { SMTP_DATA, 354, 354, send_message },
+    { SMTP_BODY, 250, 250, delivered },
+    { SMTP_QUIT, 0, 999, done },
+};
+
 static void on_reply(struct smtp_dialogue *d)
 {
-    int code = d->reply_code;
-    switch (d->state) {
-    case SMTP_GREETING:
-        if (code == 220)
-            say_hello(d, SMTP_EHLO);
-        else
-            fail_reply(d);
-        return;
-    case SMTP_EHLO:
-        if (code != 250) {
-            say_hello(d, SMTP_HELO);
+    for (size_t i = 0; i < ARRAY_LEN(replies); i++)
+        if (replies[i].state == d->state && d->reply_code >= replies[i].lowest && d->reply_code <= replies[i].highest) {
+            replies[i].go_on(d);
             return;
         }
-        read_extensions(d);
-        after_hello(d);
-        return;
-    case SMTP_HELO:
-        if (code == 250)
-            after_hello(d);
-        else
-            fail_reply(d);
-        return;
-    case SMTP_STARTTLS:
-        if (code != 220) {
-            fail_reply(d);
-            return;
-        }
-        d->state = SMTP_HANDSHAKE;
-        d->want = SMTP_WANT_TLS;
-        return;
-    case SMTP_EHLO_TLS:
-        if (code != 250) {
-            fail_reply(d);
-            return;
-        }
-        read_extensions(d);
-        start_auth(d);
-        return;
-    case SMTP_AUTH:
-        if (code == 334)
-            answer_challenge(d);
-        else if (code == 235)
-            start_mail(d);
-        else {
-            char text[ERR_TEXT_MAX];
-            struct err e;
-            err_set(&e, ERR_IO, "%03d %.*s", code, STR_ARG(buf_view(&d->reply)));
-            memcpy(text, e.text, sizeof text);
-            abort_auth(d, text);
-        }
-        return;
-    case SMTP_AUTH_ABORT:
-        quit(d);
-        return;
-    case SMTP_MAIL:
-        if (code == 250)
-            next_recipient(d);
-        else
-            fail_reply(d);
-        return;
-    case SMTP_RCPT:
-        if (code / 10 == 25)
-            next_recipient(d);
-        else
-            fail_reply(d);
-        return;
-    case SMTP_DATA:
-        if (code == 354)
-            send_message(d);
-        else
-            fail_reply(d);
-        return;
-    case SMTP_BODY:
-        if (code == 250) {
-            d->result = (struct smtp_result){ .delivered = true };
-            quit(d);
-        } else {
-            fail_reply(d);
-        }
-        return;
-    case SMTP_QUIT:
-        done(d);
-        return;
-    case SMTP_CONNECT:
-    case SMTP_HANDSHAKE:
-    case SMTP_DONE:
-        return;
-    }
+    if (d->state == SMTP_EHLO)
+        say_hello(d, SMTP_HELO);
+    else if (d->state != SMTP_CONNECT)
+        refused(d);
 }
 
 static void bad_line(struct smtp_dialogue *d, const char *what)
@@ -559,8 +474,7 @@ void smtp_dialogue_feed(struct smtp_dialogue *d, struct str bytes)
 
 void smtp_dialogue_broken(struct smtp_dialogue *d, const struct err *why)
 {
-    char auth_prefix[64];
     if (d->state != SMTP_QUIT && d->state != SMTP_DONE && d->state != SMTP_AUTH_ABORT)
-        set_failure(d, true, prefix_of(d, auth_prefix), why->code == ERR_NONE ? "EOF" : why->text);
+        set_failure(d, why->code == ERR_NONE ? "EOF" : why->text);
     done(d);
 }

@@ -1,6 +1,7 @@
 /* The SMTP dialogue as a pure machine: lines of the server in, bytes to send and orders to the connection out. The order
  * of things, the choice of mechanism and the texts are Alertmanager's; io/smtp_client.c
- * carries the bytes.
+ * carries the bytes. libcurl's SMTP would not do: it picks the mechanism by its own ranking, with one password for all
+ * of them, and wants sender and recipients before it connects; here they are rendered after authentication.
  *
  * A failure is retryable unless it came from render().
  *

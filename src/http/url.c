@@ -1,7 +1,7 @@
 /* URLs as Go's net/url (1.26, as a module of 1.25 gets it). The grammar is Go's, not the RFC's, because users' files and other programs' texts were
  * written against it: what it takes we take, what it refuses we refuse in its words.
  *
- * U1  What part of a URL a byte may stand in unescaped is one table, `plain`: a bit per part.
+ * U1  What part of a URL a byte may stand in unescaped is one table, in plain().
  * U2  raw_path is empty if escaping path gives back the text that was parsed; likewise raw_fragment. */
 #include "http/url.h"
 
@@ -10,54 +10,16 @@
 
 #include <stdint.h>
 
-enum part {
-    PATH = 1,
-    SEGMENT = 2,
-    HOST = 4,
-    ZONE = 8,
-    USER = 16,
-    QUERY = 32,
-    FRAGMENT = 64,
-};
+enum part { PATH, SEGMENT, HOST, ZONE, USER, QUERY, FRAGMENT };
 
 /* Go's shouldEscape, the other way round: may c stand unescaped in this part? */
 static bool plain(unsigned char c, enum part part)
 {
-    if (ascii_is_alnum((char)c) || c == '-' || c == '_' || c == '.' || c == '~')
-        return true;
-    bool host = part == HOST || part == ZONE;
-    switch (c) {
-    case '$':
-    case '&':
-    case '+':
-    case '=':
-        return part != QUERY;
-    case ',':
-    case ';':
-        return part != QUERY && part != SEGMENT;
-    case ':':
-        return part != QUERY && part != USER;
-    case '@':
-        return part == PATH || part == SEGMENT || part == FRAGMENT;
-    case '/':
-        return part == PATH || part == FRAGMENT;
-    case '?':
-        return part == FRAGMENT;
-    case '!':
-    case '(':
-    case ')':
-    case '*':
-        return part == FRAGMENT || host;
-    case '\'':
-    case '[':
-    case ']':
-    case '<':
-    case '>':
-    case '"':
-        return host;
-    default:
-        return false;
-    }
+    static const char *const reserved[] = {
+        [PATH] = "$&+=,;:@/", [SEGMENT] = "$&+=:@", [HOST] = "$&+=,;:!()*'[]<>\"", [ZONE] = "$&+=,;:!()*'[]<>\"",
+        [USER] = "$&+=,;",    [QUERY] = "",         [FRAGMENT] = "$&+=,;:@/?!()*",
+    };
+    return ascii_is_alnum((char)c) || c == '-' || c == '_' || c == '.' || c == '~' || (c && strchr(reserved[part], c));
 }
 
 static void escape(struct buf *b, struct str s, enum part part)
@@ -228,14 +190,9 @@ static bool optional_port_valid(struct str s)
 /* What netip.ParseAddr says about a text that is no address. The commonest reasons only: the rest is one phrase. */
 static bool bad_ip_literal(struct err *err, struct str host)
 {
-    struct buf b = { 0 };
-    go_quote(&b, host);
-    err_set(err, ERR_INVALID, "invalid host: ParseAddr(%.*s): %s", STR_ARG(buf_view(&b)),
-            str_find_byte(host, ':') == STR_NPOS && str_find_byte(host, '.') == STR_NPOS
-                ? "unable to parse IP"
-                : "unexpected character, want colon");
-    buf_deinit(&b);
-    return false;
+    bool bare = str_find_byte(host, ':') == STR_NPOS && str_find_byte(host, '.') == STR_NPOS;
+    return bad_text(err, "invalid host: ParseAddr(", host,
+                    bare ? "): unable to parse IP" : "): unexpected character, want colon");
 }
 
 static bool parse_ip_literal(struct arena *a, struct str host, struct str *out, struct err *err)
