@@ -11,6 +11,7 @@
 
 #include <netdb.h>
 #include <string.h>
+#include <sys/queue.h>
 #include <uv.h>
 
 struct request { /* what libuv holds */
@@ -21,8 +22,8 @@ struct request { /* what libuv holds */
 
 struct dns_lookup {
     struct dns *dns;
-    struct dns_lookup *prev, *next; /* all of the resolver's */
-    struct dns_lookup *queue_next;
+    LIST_ENTRY(dns_lookup) link; /* all of the resolver's */
+    TAILQ_ENTRY(dns_lookup) in_queue;
     bool queued;
     struct request *request;
     char *host;
@@ -37,8 +38,8 @@ struct dns_lookup {
 
 struct dns {
     struct loop *loop;
-    struct dns_lookup *all;
-    struct dns_lookup *head, **tail; /* waiting */
+    LIST_HEAD(, dns_lookup) all;
+    TAILQ_HEAD(, dns_lookup) queue; /* waiting */
     size_t waiting, running;
     bool freed;
 };
@@ -47,7 +48,7 @@ struct dns *dns_new(struct loop *l)
 {
     struct dns *d = MEM_NEW(struct dns);
     d->loop = l;
-    d->tail = &d->head;
+    TAILQ_INIT(&d->queue);
     return d;
 }
 
@@ -56,15 +57,7 @@ static void unqueue(struct dns_lookup *l)
     struct dns *d = l->dns;
     if (!l->queued)
         return;
-    for (struct dns_lookup **at = &d->head; *at; at = &(*at)->queue_next) {
-        if (*at == l) {
-            *at = l->queue_next;
-            break;
-        }
-    }
-    d->tail = &d->head;
-    while (*d->tail)
-        d->tail = &(*d->tail)->queue_next;
+    TAILQ_REMOVE(&d->queue, l, in_queue);
     d->waiting--;
     l->queued = false;
 }
@@ -77,12 +70,7 @@ static void forget(struct dns_lookup *l)
         l->request->lookup = NULL;
     loop_timer_stop(d->loop, &l->deadline);
     loop_timer_stop(d->loop, &l->later);
-    if (l->prev)
-        l->prev->next = l->next;
-    else
-        d->all = l->next;
-    if (l->next)
-        l->next->prev = l->prev;
+    LIST_REMOVE(l, link);
     mem_free(l->host);
     mem_free(l);
 }
@@ -148,8 +136,7 @@ static void resolved(uv_getaddrinfo_t *uv, int status, struct addrinfo *list)
 
 static void start_waiting(struct dns *d)
 {
-    while (d->head && d->running < DNS_RUNNING_MAX) {
-        struct dns_lookup *l = d->head;
+    for (struct dns_lookup *l; (l = TAILQ_FIRST(&d->queue)) != NULL && d->running < DNS_RUNNING_MAX;) {
         unqueue(l);
         struct request *r = MEM_NEW(struct request);
         const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_ADDRCONFIG };
@@ -195,10 +182,7 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
     l->arg = arg;
     l->deadline = (struct loop_timer){ .fire = on_deadline, .arg = l };
     l->later = (struct loop_timer){ .fire = on_later, .arg = l };
-    l->next = d->all;
-    if (l->next)
-        l->next->prev = l;
-    d->all = l;
+    LIST_INSERT_HEAD(&d->all, l, link);
     l->is_literal = ip_parse(host, &l->literal.ip);
     if (l->is_literal) {
         l->literal.ip = ip_unmap(&l->literal.ip);
@@ -220,8 +204,7 @@ struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mo
     if (deadline.ms != INT64_MAX)
         loop_timer_at(d->loop, &l->deadline, deadline);
     l->queued = true;
-    *d->tail = l;
-    d->tail = &l->queue_next;
+    TAILQ_INSERT_TAIL(&d->queue, l, in_queue);
     d->waiting++;
     start_waiting(d);
     return l;
@@ -236,10 +219,10 @@ void dns_free(struct dns *d)
 {
     if (!d)
         return;
-    while (d->all) {
-        if (d->all->request)
-            uv_cancel((uv_req_t *)&d->all->request->uv); /* works if it has not begun */
-        forget(d->all);
+    for (struct dns_lookup *l; (l = LIST_FIRST(&d->all)) != NULL;) {
+        if (l->request)
+            uv_cancel((uv_req_t *)&l->request->uv); /* works if it has not begun */
+        forget(l);
     }
     d->freed = true;
     if (d->running == 0)

@@ -266,13 +266,8 @@ static void pump(struct connection *c)
     while (c->open && tcp_write_queued(c->tcp) < SOCKET_BYTES_MAX) {
         const uint8_t *bytes;
         ssize_t n = nghttp2_session_mem_send(c->session, &bytes);
-        if (n <= 0)
-            return;
-        for (size_t at = 0, piece; at < (size_t)n; at += piece) {
-            piece = (size_t)n - at < TLS_RECORD_BYTES_MAX ? (size_t)n - at : TLS_RECORD_BYTES_MAX;
-            if (!tcp_write(c->tcp, str_of((const char *)bytes + at, piece)))
-                return; /* its end is told */
-        }
+        if (n <= 0 || !tcp_write(c->tcp, str_of((const char *)bytes, (size_t)n)))
+            return; /* the end of a connection is told */
     }
 }
 

@@ -24,6 +24,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/queue.h>
 #include <time.h>
 
 #define CONNECTIONS_MAX  1024
@@ -40,9 +41,10 @@
 
 struct connection {
     struct grpc_server *server;
-    struct connection *next, *previous;
+    LIST_ENTRY(connection) link;
     struct tcp *tcp;
     nghttp2_session *session;
+    LIST_HEAD(, stream) streams;
     size_t bytes; /* G4 */
     size_t calls; /* in work */
     bool called;  /* had one */
@@ -55,7 +57,7 @@ struct stream {
     _Atomic bool gone;
     struct grpc_server *server;
     struct connection *connection; /* the loop's; NULL: the stream has ended */
-    struct stream *next, *previous; /* of the server, the loop's */
+    LIST_ENTRY(stream) link; /* of the connection, the loop's */
     int32_t id;
     size_t bytes; /* G4; the loop's */
     struct buf method, request;
@@ -76,9 +78,8 @@ struct grpc_server {
     struct thread thread;
     struct tcp_listener *listener;
     struct addr address;
-    struct connection *connections;
+    LIST_HEAD(, connection) connections;
     size_t connections_max;
-    struct stream *streams;
     size_t bytes; /* G4 */
     struct loop_call stop;
     struct lock lock; /* guards what follows. Rank: 61 */
@@ -259,8 +260,8 @@ static void count_bytes(struct stream *st)
 static void shed(struct grpc_server *s)
 {
     while (s->bytes > s->o.held_bytes_max) {
-        struct connection *most = s->connections;
-        for (struct connection *c = most; c; c = c->next)
+        struct connection *most = LIST_FIRST(&s->connections);
+        for (struct connection *c = most; c; c = LIST_NEXT(c, link))
             most = c->bytes > most->bytes ? c : most;
         close_connection(most);
     }
@@ -277,12 +278,9 @@ static void pump(struct connection *c)
                 tcp_end(c->tcp);
             return;
         }
-        for (size_t at = 0, piece; at < (size_t)n; at += piece) {
-            piece = (size_t)n - at < TLS_RECORD_BYTES_MAX ? (size_t)n - at : TLS_RECORD_BYTES_MAX;
-            if (!tcp_write(c->tcp, str_of((const char *)bytes + at, piece))) {
-                close_connection(c);
-                return;
-            }
+        if (!tcp_write(c->tcp, str_of((const char *)bytes, (size_t)n))) {
+            close_connection(c);
+            return;
         }
     }
 }
@@ -418,10 +416,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     st->wake = (struct loop_call){ .run = on_wake, .arg = st };
     lock_init(&st->lock);
     pthread_cond_init(&st->room, NULL);
-    st->next = c->server->streams;
-    if (st->next)
-        st->next->previous = st;
-    c->server->streams = st;
+    LIST_INSERT_HEAD(&c->streams, st, link);
     return nghttp2_session_set_stream_user_data(session, st->id, st);
 }
 
@@ -471,9 +466,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 static void detach(struct stream *st)
 {
     struct grpc_server *s = st->server;
-    if (st->next)
-        st->next->previous = st->previous;
-    *(st->previous ? &st->previous->next : &s->streams) = st->next;
+    LIST_REMOVE(st, link);
     st->connection->calls -= st->handled;
     st->connection->bytes -= st->bytes;
     s->bytes -= st->bytes;
@@ -499,18 +492,12 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, 
 
 static void close_connection(struct connection *c)
 {
-    struct grpc_server *s = c->server;
     if (c->closing)
         return;
     c->closing = true;
-    for (struct stream *st = s->streams, *next; st; st = next) {
-        next = st->next;
-        if (st->connection == c)
-            detach(st);
-    }
-    if (c->next)
-        c->next->previous = c->previous;
-    *(c->previous ? &c->previous->next : &s->connections) = c->next;
+    while (!LIST_EMPTY(&c->streams))
+        detach(LIST_FIRST(&c->streams));
+    LIST_REMOVE(c, link);
     tcp_free(c->tcp);
     nghttp2_session_del(c->session);
     mem_free(c);
@@ -561,7 +548,7 @@ static void make_room(struct grpc_server *s)
 {
     struct connection *silent = NULL, *idle = NULL;
     size_t n = 0;
-    for (struct connection *c = s->connections; c; c = c->next, n++) { /* the newest first */
+    for (struct connection *c = LIST_FIRST(&s->connections); c; c = LIST_NEXT(c, link), n++) { /* the newest first */
         if (c->calls == 0)
             *(c->called ? &idle : &silent) = c;
     }
@@ -577,10 +564,7 @@ static void accepted(void *arg, struct tcp *tcp)
     c->server = s;
     c->tcp = tcp;
     make_session(c);
-    c->next = s->connections;
-    if (c->next)
-        c->next->previous = c;
-    s->connections = c;
+    LIST_INSERT_HEAD(&s->connections, c, link);
     tcp_set_events(tcp, &(struct tcp_events){ .data = on_bytes, .closed = on_closed, .drained = on_drained }, c);
 }
 
@@ -604,8 +588,8 @@ static void on_stop(void *arg)
     s->stopping = true;
     tcp_listener_free(s->listener);
     s->listener = NULL;
-    while (s->connections)
-        close_connection(s->connections);
+    while (!LIST_EMPTY(&s->connections))
+        close_connection(LIST_FIRST(&s->connections));
     lock_take(&s->lock);
     s->stopped = true;
     pthread_cond_signal(&s->changed);

@@ -60,9 +60,8 @@ static void state_free(struct http_call_state *s);
 
 static void bury_zombies(struct http_client *c)
 {
-    while (c->zombies) {
-        struct http_call_state *s = c->zombies;
-        c->zombies = s->queue_next;
+    for (struct http_call_state *s; (s = LIST_FIRST(&c->zombies)) != NULL;) {
+        LIST_REMOVE(s, link);
         state_free(s);
     }
 }
@@ -211,19 +210,14 @@ static void enqueue(struct http_call_state *s)
     if (!h) {
         h = MEM_NEW(struct host_queue);
         h->key = mem_dup(key->p, key->n + 1);
+        TAILQ_INIT(&h->queue);
         h->window = WINDOW_START;
         h->hash = host_memory_hash(buf_view(key));
         map_put(&c->hosts, str_c(h->key), h);
     }
     s->host = h;
     s->stage = CALL_QUEUED;
-    s->queue_next = NULL;
-    s->queue_prev = h->last;
-    if (h->last)
-        h->last->queue_next = s;
-    else
-        h->head = s;
-    h->last = s;
+    TAILQ_INSERT_TAIL(&h->queue, s, in_queue);
     h->waiting++;
     c->waiting++;
     ring_add(c, h);
@@ -235,19 +229,11 @@ static void unlink_queued(struct http_call_state *s)
 {
     struct http_client *c = s->client;
     struct host_queue *h = s->host;
-    if (s->queue_prev)
-        s->queue_prev->queue_next = s->queue_next;
-    else
-        h->head = s->queue_next;
-    if (s->queue_next)
-        s->queue_next->queue_prev = s->queue_prev;
-    else
-        h->last = s->queue_prev;
+    TAILQ_REMOVE(&h->queue, s, in_queue);
     h->waiting--;
     c->waiting--;
     if (!h->waiting)
         ring_remove(c, h);
-    s->queue_next = s->queue_prev = NULL;
 }
 
 static void leave_queue(struct http_call_state *s)
@@ -275,15 +261,12 @@ static void release_easy(struct http_call_state *s)
     struct http_client *c = s->client;
     if (!s->easy)
         return;
-    curl_multi_remove_handle(c->multi, s->easy);
-    call_unshare(s);
-    curl_easy_reset(s->easy);
+    call_teardown(s);
     if (c->spare.easy_count < SPARES_MAX)
         c->spare.easy[c->spare.easy_count++] = s->easy;
     else
         curl_easy_cleanup(s->easy);
     s->easy = NULL;
-    call_teardown(s);
 }
 
 static void release_slot(struct http_call_state *s)
@@ -390,8 +373,8 @@ static void start_some(void *arg)
         if (!h)
             break; /* a slot that comes free looks again */
         c->ring = h->next;
-        started += str_eq(h->head->url.scheme, STR("https")) ? TLS_WEIGHT : 1;
-        start(h->head);
+        started += str_eq(TAILQ_FIRST(&h->queue)->url.scheme, STR("https")) ? TLS_WEIGHT : 1;
+        start(TAILQ_FIRST(&h->queue));
     }
     if (c->ring && !timer_is_armed(&c->window_timer.entry))
         loop_timer_in(c->loop, &c->window_timer, WINDOW_LOOK_MS);
@@ -466,13 +449,7 @@ static struct http_call_state *state_new(struct http_client *c)
 static void state_unlink(struct http_call_state *s)
 {
     s->client->open--;
-    if (s->prev)
-        s->prev->next = s->next;
-    else
-        s->client->calls = s->next;
-    if (s->next)
-        s->next->prev = s->prev;
-    s->prev = s->next = NULL;
+    LIST_REMOVE(s, link);
 }
 
 static void state_free(struct http_call_state *s)
@@ -626,28 +603,19 @@ static bool parse_target(struct http_call_state *s, struct str text, struct err 
     if (!str_eq(s->url.scheme, STR("http")) && !str_eq(s->url.scheme, STR("https"))) {
         struct buf b = { 0 };
         go_quote(&b, s->url.scheme);
-        err_set(err, ERR_INVALID, "unsupported protocol scheme %.*s", STR_ARG(buf_view(&b)));
-        buf_deinit(&b);
-        return false;
+        return err_set(err, ERR_INVALID, "unsupported protocol scheme %s", arena_str_take(&s->arena, &b).p);
     }
     return s->url.host.n > 0 || err_set(err, ERR_INVALID, "http: no Host in request URL");
 }
 
 static void proceed(struct http_call_state *s)
 {
-    if (s->call->config && s->call->config->oauth2) {
-        s->stage = CALL_TOKEN;
-        switch (token_get(s, &s->err)) {
-        case TOKEN_WAIT:
-            return;
-        case TOKEN_FAIL:
-            fail_later(s);
-            return;
-        case TOKEN_READY:
-            break;
-        }
-    }
-    enqueue(s);
+    s->stage = CALL_TOKEN;
+    enum token_answer answer = s->call->config && s->call->config->oauth2 ? token_get(s, &s->err) : TOKEN_READY;
+    if (answer == TOKEN_READY)
+        enqueue(s);
+    else if (answer == TOKEN_FAIL)
+        fail_later(s);
 }
 
 void call_token_done(struct http_call_state *s, const struct err *err)
@@ -670,10 +638,7 @@ void http_client_send(struct http_client *c, struct http_call *call)
     call->state = s;
     s->deadline = (struct loop_timer){ .fire = on_deadline, .arg = s };
     s->later = (struct loop_timer){ .fire = on_later, .arg = s };
-    s->next = c->calls;
-    if (s->next)
-        s->next->prev = s;
-    c->calls = s;
+    LIST_INSERT_HEAD(&c->calls, s, link);
     if (++c->open > c->open_peak)
         c->open_peak = c->open;
     s->method = call->method.n ? call->method : STR("GET");
@@ -705,8 +670,7 @@ void http_client_cancel(struct http_client *c, struct http_call *call)
         s->call = NULL;
         s->stage = CALL_ZOMBIE;
         loop_timer_stop(c->loop, &s->deadline);
-        s->queue_next = c->zombies;
-        c->zombies = s;
+        LIST_INSERT_HEAD(&c->zombies, s, link);
         return;
     }
     state_free(s);
@@ -716,8 +680,7 @@ void http_client_free(struct http_client *c)
 {
     if (!c)
         return;
-    struct http_call_state *s = c->calls;
-    while (s) {
+    for (struct http_call_state *s; (s = LIST_FIRST(&c->calls)) != NULL;) {
         err_set(&s->err, ERR_CANCELLED, "context canceled");
         token_forget_waiter(s);
         if (s->stage == CALL_QUEUED) {
@@ -725,7 +688,6 @@ void http_client_free(struct http_client *c)
             s->stage = CALL_FAILED;
         }
         finish(s);
-        s = c->calls;
     }
     bury_zombies(c);
     tokens_free(c);
@@ -824,9 +786,6 @@ static void complete(struct http_call_state *s, CURLcode code)
     code = without_farewell(s, code);
     bool ours = code == CURLE_WRITE_ERROR && s->cut; /* we had enough */
     if (code != CURLE_OK && was_stale(s, status)) {
-        curl_multi_remove_handle(s->client->multi, s->easy);
-        call_unshare(s);
-        curl_easy_reset(s->easy);
         call_teardown(s);
         s->again = true;
         transfer(s);
@@ -836,9 +795,6 @@ static void complete(struct http_call_state *s, CURLcode code)
     bool follow = !s->call->config || s->call->config->follow_redirects;
     struct str where = call_answer_header(s, STR("Location"));
     if ((code == CURLE_OK || ours) && moved && follow && where.n) {
-        curl_multi_remove_handle(s->client->multi, s->easy);
-        call_unshare(s);
-        curl_easy_reset(s->easy);
         call_teardown(s);
         s->head_status = 0;
         if (redirect(s, status, where, &s->err))

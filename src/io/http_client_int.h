@@ -14,6 +14,7 @@
 #include "io/tls_int.h"
 
 #include <curl/curl.h>
+#include <sys/queue.h>
 
 /* ---- TLS material: PEM texts and files as paths that libcurl can open (http_client_tls.c) ---- */
 
@@ -42,7 +43,7 @@ enum call_stage { CALL_NEW, CALL_TOKEN, CALL_QUEUED, CALL_RUNNING, CALL_FAILED, 
 
 struct host_queue { /* calls for one host; lives while it has any */
     char *key;
-    struct http_call_state *head, *last;
+    TAILQ_HEAD(, http_call_state) queue;
     size_t active, waiting;
     uint64_t hash;            /* for the client's memory of hosts */
     size_t window;            /* calls it may have at once */
@@ -56,9 +57,8 @@ struct http_call_state {
     struct http_client *client;
     struct http_call *call; /* NULL once cancelled inside libcurl */
     enum call_stage stage;
-    struct http_call_state *prev, *next;   /* all calls of the client */
-    struct http_call_state *queue_next;    /* in its host's queue, or a token's */
-    struct http_call_state *queue_prev;    /* in its host's queue */
+    LIST_ENTRY(http_call_state) link; /* among all calls of the client, or its zombies */
+    TAILQ_ENTRY(http_call_state) in_queue; /* of its host, or of a token */
     struct token *token;                   /* CALL_TOKEN: waited for */
     struct host_queue *host;
     struct loop_timer deadline, later;
@@ -128,8 +128,7 @@ struct http_client {
 
     struct buf key; /* scratch of enqueue() */
 
-    struct http_call_state *calls;
-    struct http_call_state *zombies; /* cancelled inside libcurl */
+    LIST_HEAD(, http_call_state) calls, zombies; /* zombies: cancelled inside libcurl */
     struct map hosts;
     struct host_memory memory; /* who answered when last asked */
     struct host_queue *ring; /* whose turn is next */
@@ -157,9 +156,9 @@ void http_client_library_start(void); /* http_client_setup.c; once in a process 
 MUST_CHECK bool call_setup(struct http_call_state *s, struct err *err);
 /* Tells libcurl where the proxy of another name is. After call_setup() if proxy_host is set. */
 void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_t count);
-void call_unshare(struct http_call_state *s);  /* before the handle is reset */
 bool call_may_be_stale(struct http_call_state *s); /* its connection was a kept one, and it has not been repeated for that */
-void call_teardown(struct http_call_state *s); /* lists and materials of one transfer */
+/* Of one transfer: the handle is out of libcurl and reset, lists and materials go. */
+void call_teardown(struct http_call_state *s);
 MUST_CHECK bool read_credential(struct arena *a, struct str inline_text, struct str file, struct str *out,
                                 struct err *err);
 

@@ -410,12 +410,6 @@ void call_place_proxy(struct http_call_state *s, const struct addr *addrs, size_
     curl_easy_setopt(s->easy, CURLOPT_RESOLVE, s->resolve);
 }
 
-void call_unshare(struct http_call_state *s)
-{
-    if (s->share)
-        curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
-}
-
 /* libcurl lends a tunnel to anyone who goes the same way. Who asked with other words must have asked himself. */
 static void label_tunnel(struct http_call_state *s, struct str proxy)
 {
@@ -697,6 +691,10 @@ bool call_may_be_stale(struct http_call_state *s)
 
 void call_teardown(struct http_call_state *s)
 {
+    curl_multi_remove_handle(s->client->multi, s->easy);
+    if (s->share)
+        curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
+    curl_easy_reset(s->easy);
     s->headers = s->proxy_headers = s->connect_to = s->resolve = NULL;
     if (s->lookup)
         dns_cancel(s->lookup);

@@ -25,117 +25,130 @@
 
 enum { IDLE_MAX = 64, GENERATIONS = 32, FILES_MAX = 256, TRUSTS_MAX = 64 };
 
-struct material {
+/* What materials and trusts begin with: both are kept by their content, and counted. */
+struct item {
     uint8_t digest[SHA256_BYTES];
     unsigned refs;
-    int fd;
-    char path[128];
-    struct material *next;
+    struct item *next;
 };
 
-/* What a file held when it was last looked at. */
-struct known_file {
-    struct watched_file file;
-    uint8_t digest[SHA256_BYTES];
+struct shelf {
+    struct item *first; /* most recently used first */
+    size_t count;
+    void (*destroy)(struct item *item);
+};
+
+struct material {
+    struct item item;
+    int fd;
+    char path[128];
 };
 
 /* Authorities, parsed. */
 struct trust {
-    uint8_t digest[SHA256_BYTES]; /* of the PEM text; zero: the system's */
-    unsigned refs;
+    struct item item; /* the digest is of the PEM text; zero: the system's */
     gnutls_x509_trust_list_t list;
     char label[16 + 2 * SHA256_BYTES];
-    struct trust *next;
 };
 
 struct material_cache {
     struct fs *fs;
-    struct trust *trusts; /* most recently used first */
-    size_t trusts_count;
-    struct material *list; /* most recently used first */
-    size_t count;
+    struct shelf materials, trusts;
     unsigned generation;
-    struct map files; /* path -> struct known_file */
+    struct map files; /* path -> struct watched_file: what it held when it was last looked at */
 };
+
+static void *shelve(struct shelf *s, struct item *item)
+{
+    item->refs++;
+    item->next = s->first;
+    s->first = item;
+    s->count++;
+    return item;
+}
+
+static struct item *unshelve(struct shelf *s, struct item **at)
+{
+    struct item *item = *at;
+    *at = item->next;
+    s->count--;
+    return item;
+}
+
+/* A reference; NULL if it is not there. */
+static void *find(struct shelf *s, const uint8_t digest[SHA256_BYTES])
+{
+    for (struct item **at = &s->first; *at; at = &(*at)->next)
+        if (memcmp((*at)->digest, digest, SHA256_BYTES) == 0)
+            return shelve(s, unshelve(s, at));
+    return NULL;
+}
+
+/* Drops the longest unused one; false if all are in use. */
+static bool evict(struct shelf *s)
+{
+    struct item **oldest = NULL;
+    for (struct item **at = &s->first; *at; at = &(*at)->next)
+        if ((*at)->refs == 0)
+            oldest = at;
+    if (oldest)
+        s->destroy(unshelve(s, oldest));
+    return oldest != NULL;
+}
+
+static void evict_material(struct material_cache *c)
+{
+    c->generation = (c->generation + evict(&c->materials)) % GENERATIONS;
+}
+
+static void destroy_material(struct item *item)
+{
+    close(((struct material *)item)->fd);
+    mem_free(item);
+}
+
+static void destroy_trust(struct item *item)
+{
+    gnutls_x509_trust_list_deinit(((struct trust *)item)->list, 1);
+    mem_free(item);
+}
 
 struct material_cache *material_cache_new(struct fs *fs)
 {
     struct material_cache *c = MEM_NEW(struct material_cache);
-    c->fs = fs;
+    *c = (struct material_cache){ fs, .materials.destroy = destroy_material, .trusts.destroy = destroy_trust };
     return c;
+}
+
+static void free_file(struct watched_file *f)
+{
+    if (f)
+        watched_file_deinit(f);
+    mem_free(f);
 }
 
 static void forget_files(struct material_cache *c)
 {
-    struct known_file *f;
-    for (size_t i = 0; (f = map_next(&c->files, &i)) != NULL;) {
-        watched_file_deinit(&f->file);
-        mem_free(f);
-    }
+    struct watched_file *f;
+    for (size_t i = 0; (f = map_next(&c->files, &i)) != NULL;)
+        free_file(f);
     map_deinit(&c->files);
-}
-
-static void destroy(struct material *m)
-{
-    close(m->fd);
-    mem_free(m);
 }
 
 void material_cache_free(struct material_cache *c)
 {
-    while (c->list) {
-        struct material *m = c->list;
-        ASSERT(m->refs == 0);
-        c->list = m->next;
-        destroy(m);
-    }
-    while (c->trusts) {
-        struct trust *t = c->trusts;
-        ASSERT(t->refs == 0);
-        c->trusts = t->next;
-        gnutls_x509_trust_list_deinit(t->list, 1);
-        mem_free(t);
-    }
+    while (evict(&c->materials) || evict(&c->trusts))
+        continue;
+    ASSERT(c->materials.count == 0 && c->trusts.count == 0);
     forget_files(c);
     mem_free(c);
-}
-
-static struct material *find(struct material_cache *c, const uint8_t digest[SHA256_BYTES])
-{
-    for (struct material **at = &c->list; *at; at = &(*at)->next) {
-        struct material *m = *at;
-        if (memcmp(m->digest, digest, SHA256_BYTES) != 0)
-            continue;
-        *at = m->next; /* to the front */
-        m->next = c->list;
-        c->list = m;
-        m->refs++;
-        return m;
-    }
-    return NULL;
-}
-
-/* Drops the longest unused one. */
-static void evict(struct material_cache *c)
-{
-    struct material **oldest = NULL;
-    for (struct material **at = &c->list; *at; at = &(*at)->next)
-        if ((*at)->refs == 0)
-            oldest = at;
-    if (!oldest)
-        return;
-    struct material *m = *oldest;
-    *oldest = m->next;
-    destroy(m);
-    c->count--;
-    c->generation = (c->generation + 1) % GENERATIONS;
 }
 
 static struct material *add(struct material_cache *c, struct str text, const uint8_t digest[SHA256_BYTES],
                             struct err *err)
 {
-    if (c->count >= IDLE_MAX)
-        evict(c);
+    if (c->materials.count >= IDLE_MAX)
+        evict_material(c);
     int fd = memfd_create("tls", MFD_CLOEXEC);
     if (fd < 0 || write(fd, text.p, text.n) != (ssize_t)text.n) {
         if (fd >= 0)
@@ -144,79 +157,58 @@ static struct material *add(struct material_cache *c, struct str text, const uin
         return NULL;
     }
     struct material *m = MEM_NEW(struct material);
-    memcpy(m->digest, digest, SHA256_BYTES);
+    memcpy(m->item.digest, digest, SHA256_BYTES);
     m->fd = fd;
-    m->refs = 1;
     size_t n = (size_t)snprintf(m->path, sizeof m->path, "/proc/self/fd/");
     for (unsigned i = 0; i < c->generation; i++, n += 2)
         memcpy(m->path + n, "./", 2);
     snprintf(m->path + n, sizeof m->path - n, "%d", fd);
-    m->next = c->list;
-    c->list = m;
-    c->count++;
-    return m;
+    return shelve(&c->materials, &m->item);
 }
 
-static bool get_text(struct material_cache *c, struct str text, struct material **out, uint8_t digest[SHA256_BYTES],
-                     struct err *err)
+static bool get_text(struct material_cache *c, struct str text, struct material **out, struct err *err)
 {
+    uint8_t digest[SHA256_BYTES];
     hash_sha256(text, digest);
-    *out = find(c, digest);
+    *out = find(&c->materials, digest);
     if (!*out)
         *out = add(c, text, digest, err);
     return *out != NULL;
 }
 
-/* What the file held when it was last read, if that is still so. */
-static struct known_file *known_unchanged(struct material_cache *c, struct str path)
+/* What the file held when it was last read, if that is still so and on the shelf. */
+static void *find_file(struct material_cache *c, struct shelf *s, struct str path)
 {
-    struct known_file *known = map_get(&c->files, path);
-    if (!known || !watched_file_changed(&known->file))
-        return known;
-    map_remove(&c->files, path);
-    watched_file_deinit(&known->file);
-    mem_free(known);
+    struct watched_file *known = map_get(&c->files, path);
+    if (known && !watched_file_changed(known))
+        return find(s, known->digest);
+    free_file(map_remove(&c->files, path));
     return NULL;
 }
 
 static bool read_file(struct material_cache *c, struct str path, struct buf *out, struct err *err)
 {
-    struct known_file *known = MEM_NEW(struct known_file);
-    if (!watched_file_read(&known->file, c->fs, path, out, err)) {
+    struct watched_file *known = MEM_NEW(struct watched_file);
+    if (!watched_file_read(known, c->fs, path, out, err)) {
         mem_free(known);
         return false;
     }
-    memcpy(known->digest, known->file.digest, SHA256_BYTES);
     if (c->files.count >= FILES_MAX)
         forget_files(c);
-    struct known_file *before = map_put(&c->files, known->file.path, known);
-    if (before) {
-        watched_file_deinit(&before->file);
-        mem_free(before);
-    }
+    free_file(map_remove(&c->files, path));
+    map_put(&c->files, known->path, known);
     return true;
-}
-
-static void wipe(struct buf *b)
-{
-    if (b->p)
-        explicit_bzero(b->p, b->n);
-    buf_deinit(b);
 }
 
 bool material_get(struct material_cache *c, struct str text, struct str file, struct material **out, struct err *err)
 {
-    uint8_t digest[SHA256_BYTES];
     if (text.n)
-        return get_text(c, text, out, digest, err);
-    if (file.n == 0)
-        return true;
-    struct known_file *known = known_unchanged(c, file);
-    if (known && (*out = find(c, known->digest)) != NULL)
+        return get_text(c, text, out, err);
+    if (file.n == 0 || (*out = find_file(c, &c->materials, file)) != NULL)
         return true;
     struct buf b = { 0 };
-    bool ok = read_file(c, file, &b, err) && get_text(c, buf_view(&b), out, digest, err);
-    wipe(&b);
+    bool ok = read_file(c, file, &b, err) && get_text(c, buf_view(&b), out, err);
+    tls_wipe(&b);
     return ok;
 }
 
@@ -229,10 +221,9 @@ void material_release(struct material_cache *c, struct material *m)
 {
     if (!m)
         return;
-    ASSERT(m->refs > 0);
-    m->refs--;
-    if (m->refs == 0 && c->count > IDLE_MAX)
-        evict(c);
+    ASSERT(m->item.refs > 0);
+    if (--m->item.refs == 0 && c->materials.count > IDLE_MAX)
+        evict_material(c);
 }
 
 /* ---- Key usage ---- */
@@ -259,36 +250,6 @@ int gnutls_priority_set_direct(gnutls_session_t session, const char *priorities,
 
 /* ---- Trust ---- */
 
-static struct trust *find_trust(struct material_cache *c, const uint8_t digest[SHA256_BYTES])
-{
-    for (struct trust **at = &c->trusts; *at; at = &(*at)->next) {
-        struct trust *t = *at;
-        if (memcmp(t->digest, digest, SHA256_BYTES) != 0)
-            continue;
-        *at = t->next;
-        t->next = c->trusts;
-        c->trusts = t;
-        t->refs++;
-        return t;
-    }
-    return NULL;
-}
-
-static void drop_unused_trust(struct material_cache *c)
-{
-    struct trust **oldest = NULL;
-    for (struct trust **at = &c->trusts; *at; at = &(*at)->next)
-        if ((*at)->refs == 0)
-            oldest = at;
-    if (!oldest)
-        return;
-    struct trust *t = *oldest;
-    *oldest = t->next;
-    c->trusts_count--;
-    gnutls_x509_trust_list_deinit(t->list, 1);
-    mem_free(t);
-}
-
 static struct trust *add_trust(struct material_cache *c, struct str pem, const uint8_t digest[SHA256_BYTES],
                                struct err *err)
 {
@@ -298,29 +259,23 @@ static struct trust *add_trust(struct material_cache *c, struct str pem, const u
     if (pem.n == 0) {
         tls_add_system_authorities(t->list);
     } else if (!tls_add_authorities(t->list, pem, err)) {
-        gnutls_x509_trust_list_deinit(t->list, 1);
-        mem_free(t);
+        destroy_trust(&t->item);
         return NULL;
     }
-    if (c->trusts_count >= TRUSTS_MAX)
-        drop_unused_trust(c);
-    memcpy(t->digest, digest, SHA256_BYTES);
+    if (c->trusts.count >= TRUSTS_MAX)
+        evict(&c->trusts);
+    memcpy(t->item.digest, digest, SHA256_BYTES);
     size_t n = (size_t)snprintf(t->label, sizeof t->label, "/verify/");
     for (size_t i = 0; i < SHA256_BYTES; i++, n += 2)
         snprintf(t->label + n, sizeof t->label - n, "%02x", digest[i]);
-    t->refs = 1;
-    t->next = c->trusts;
-    c->trusts = t;
-    c->trusts_count++;
-    return t;
+    return shelve(&c->trusts, &t->item);
 }
 
 bool trust_get(struct material_cache *c, struct str text, struct str file, struct trust **out, struct err *err)
 {
     uint8_t digest[SHA256_BYTES] = { 0 };
     struct buf b = { 0 };
-    struct known_file *known = text.n || !file.n ? NULL : known_unchanged(c, file);
-    if (known && (*out = find_trust(c, known->digest)) != NULL)
+    if (text.n == 0 && file.n && (*out = find_file(c, &c->trusts, file)) != NULL)
         return true;
     if (text.n == 0 && file.n && !read_file(c, file, &b, err))
         return false;
@@ -328,7 +283,7 @@ bool trust_get(struct material_cache *c, struct str text, struct str file, struc
         text = buf_view(&b);
     if (text.n || file.n)
         hash_sha256(text, digest);
-    *out = find_trust(c, digest);
+    *out = find(&c->trusts, digest);
     if (!*out && file.n && text.n == 0)
         err_set(err, ERR_INVALID, "unable to use specified CA cert");
     else if (!*out)
@@ -346,8 +301,8 @@ void trust_release(struct trust *t)
 {
     if (!t)
         return;
-    ASSERT(t->refs > 0);
-    t->refs--;
+    ASSERT(t->item.refs > 0);
+    t->item.refs--;
 }
 
 enum { CHAIN_MAX = 16 };
@@ -384,8 +339,6 @@ bool trust_verify(const struct trust *t, gnutls_session_t session, struct str na
         return true;
     if (!verify_chain(t, session, name, err))
         return false;
-    struct trust *marker;
-    memcpy(&marker, &t, sizeof marker);
-    gnutls_db_set_ptr(session, marker);
+    gnutls_db_set_ptr(session, (void *)(uintptr_t)t);
     return true;
 }

@@ -23,7 +23,7 @@ struct token {
     struct str key, secret, authorization;
     mono_ms expires; /* when it is given up */
     bool fetching;
-    struct http_call_state *waiters, **waiters_tail;
+    TAILQ_HEAD(, http_call_state) waiters;
 
     struct http_call call;
     struct http_client_config config; /* of the fetch: TLS and proxy of the oauth2 block */
@@ -94,12 +94,9 @@ static void token_free(struct token *t)
 
 void tokens_free(struct http_client *c)
 {
-    for (;;) {
-        size_t i = 0;
-        struct token *t = map_next(&c->tokens, &i);
-        if (!t)
-            break;
-        ASSERT(!t->waiters);
+    struct token *t;
+    for (size_t i = 0; (t = map_next(&c->tokens, &i)) != NULL; i = 0) {
+        ASSERT(TAILQ_EMPTY(&t->waiters));
         token_free(t);
     }
     map_deinit(&c->tokens);
@@ -119,17 +116,11 @@ static void forget_expired(struct http_client *c, mono_ms now)
 
 static void hand_out(struct token *t, const struct err *err)
 {
-    struct http_call_state *s = t->waiters;
-    t->waiters = NULL;
-    t->waiters_tail = &t->waiters;
-    while (s) {
-        struct http_call_state *next = s->queue_next;
-        s->queue_next = NULL;
-        s->token = NULL;
+    for (struct http_call_state *s; (s = TAILQ_FIRST(&t->waiters)) != NULL;) {
+        token_forget_waiter(s);
         if (!err)
             s->authorization = arena_str(&s->arena, t->authorization);
         call_token_done(s, err);
-        s = next;
     }
 }
 
@@ -206,7 +197,7 @@ static struct token *token_new(struct http_client *c, const struct http_oauth2_c
     arena_init(&t->arena, ARENA_NO_LIMIT);
     t->key = arena_str(&t->arena, key);
     t->secret = arena_str(&t->arena, secret);
-    t->waiters_tail = &t->waiters;
+    TAILQ_INIT(&t->waiters);
     t->oauth = *o;
     t->config = (struct http_client_config){ .follow_redirects = true, .enable_http2 = true, .tls_config = o->tls_config,
                                              .proxy = o->proxy };
@@ -260,26 +251,13 @@ enum token_answer token_get(struct http_call_state *s, struct err *err)
             return TOKEN_FAIL;
     }
     s->token = t;
-    s->queue_next = NULL;
-    *t->waiters_tail = s;
-    t->waiters_tail = &s->queue_next;
+    TAILQ_INSERT_TAIL(&t->waiters, s, in_queue);
     return TOKEN_WAIT;
 }
 
 void token_forget_waiter(struct http_call_state *s)
 {
-    struct token *t = s->token;
-    if (!t)
-        return;
-    for (struct http_call_state **at = &t->waiters; *at; at = &(*at)->queue_next) {
-        if (*at == s) {
-            *at = s->queue_next;
-            break;
-        }
-    }
-    t->waiters_tail = &t->waiters;
-    while (*t->waiters_tail)
-        t->waiters_tail = &(*t->waiters_tail)->queue_next;
+    if (s->token)
+        TAILQ_REMOVE(&s->token->waiters, s, in_queue);
     s->token = NULL;
-    s->queue_next = NULL;
 }

@@ -11,10 +11,12 @@
 #include "io/fs_posix.h"
 #include "io/tcp.h"
 
+#include <sys/queue.h>
+
 struct smtp_call_state {
     struct smtp_client *client;
     struct smtp_call *call;
-    struct smtp_call_state *prev, *next;
+    LIST_ENTRY(smtp_call_state) link;
     struct smtp_dialogue dialogue;
     struct dns_lookup *lookup;
     struct tcp *tcp;
@@ -28,7 +30,7 @@ struct smtp_call_state {
 struct smtp_client {
     struct loop *loop;
     struct dns *dns;
-    struct smtp_call_state *calls;
+    LIST_HEAD(, smtp_call_state) calls;
 };
 
 static void try_next(struct smtp_call_state *s);
@@ -51,12 +53,8 @@ static void state_free(struct smtp_call_state *s)
     loop_timer_stop(c->loop, &s->deadline);
     loop_timer_stop(c->loop, &s->later);
     smtp_dialogue_deinit(&s->dialogue);
-    if (s->prev)
-        s->prev->next = s->next;
-    else
-        c->calls = s->next;
-    if (s->next)
-        s->next->prev = s->prev;
+    LIST_REMOVE(s, link);
+    s->call->state = NULL;
     mem_free(s);
 }
 
@@ -65,7 +63,6 @@ static void on_later(void *arg)
     struct smtp_call_state *s = arg;
     struct smtp_call *call = s->call;
     struct smtp_result r = s->dialogue.result;
-    call->state = NULL;
     state_free(s);
     call->done(call->arg, &r);
 }
@@ -203,10 +200,7 @@ void smtp_client_send(struct smtp_client *c, struct smtp_call *call)
     s->client = c;
     s->call = call;
     call->state = s;
-    s->next = c->calls;
-    if (s->next)
-        s->next->prev = s;
-    c->calls = s;
+    LIST_INSERT_HEAD(&c->calls, s, link);
     s->deadline = (struct loop_timer){ .fire = on_deadline, .arg = s };
     s->later = (struct loop_timer){ .fire = on_later, .arg = s };
     smtp_dialogue_init(&s->dialogue, call->job);
@@ -232,7 +226,6 @@ void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call)
     if (!s)
         return;
     ASSERT(s->client == c);
-    call->state = NULL;
     state_free(s);
 }
 
@@ -240,9 +233,7 @@ void smtp_client_free(struct smtp_client *c)
 {
     if (!c)
         return;
-    while (c->calls) {
-        c->calls->call->state = NULL;
-        state_free(c->calls);
-    }
+    while (!LIST_EMPTY(&c->calls))
+        state_free(LIST_FIRST(&c->calls));
     mem_free(c);
 }

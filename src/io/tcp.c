@@ -79,9 +79,7 @@ static void release(struct tcp *c)
         c->head = next;
     }
     tls_client_release(c->tls_client);
-    char *owned;
-    memcpy(&owned, &c->server_name.p, sizeof owned);
-    mem_free(owned);
+    mem_free((void *)(uintptr_t)c->server_name.p);
     mem_free(c);
 }
 
@@ -579,9 +577,7 @@ void tcp_start_tls(struct tcp *c, struct tls_client *tls, struct str server_name
 {
     ASSERT(c->state == TCP_OPEN);
     ASSERT(!c->tls && !c->head);
-    char *owned;
-    memcpy(&owned, &c->server_name.p, sizeof owned);
-    mem_free(owned);
+    mem_free((void *)(uintptr_t)c->server_name.p);
     c->server_name = own(server_name);
     tls_client_release(c->tls_client);
     c->tls_client = tls_client_retain(tls);
@@ -613,7 +609,6 @@ static void listener_let_go(struct tcp_listener *t)
     else if (t->open == 0)
         mem_free(t);
 }
-
 
 static void adopt(struct tcp_listener *t, int fd, const struct sockaddr *sa)
 {

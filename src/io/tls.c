@@ -61,9 +61,7 @@ bool watched_file_changed(struct watched_file *w)
 
 void watched_file_deinit(struct watched_file *w)
 {
-    char *owned;
-    memcpy(&owned, &w->path.p, sizeof owned);
-    mem_free(owned);
+    mem_free((void *)(uintptr_t)w->path.p);
     *w = (struct watched_file){ 0 };
 }
 
@@ -87,9 +85,11 @@ static const char *const version_names[] = {
     [HTTP_TLS_13] = "VERS-TLS1.3",
 };
 
-static const struct {
+struct name {
     const char *go, *gnutls;
-} suites[] = {
+};
+
+static const struct name suites[] = {
     { "TLS_RSA_WITH_3DES_EDE_CBC_SHA", "+RSA:+3DES-CBC:+SHA1" },
     { "TLS_RSA_WITH_AES_128_CBC_SHA", "+RSA:+AES-128-CBC:+SHA1" },
     { "TLS_RSA_WITH_AES_256_CBC_SHA", "+RSA:+AES-256-CBC:+SHA1" },
@@ -120,49 +120,37 @@ static const struct {
     { "TLS_CHACHA20_POLY1305_SHA256", "+CHACHA20-POLY1305:+AEAD" },
 };
 
-static const struct {
-    const char *go, *gnutls;
-} curves[] = {
+static const struct name curves[] = {
     { "CurveP256", "+GROUP-SECP256R1" },
     { "CurveP384", "+GROUP-SECP384R1" },
     { "CurveP521", "+GROUP-SECP521R1" },
     { "X25519", "+GROUP-X25519" },
 };
 
-static bool add_suites(struct buf *b, const struct str *names, size_t count, bool with_13, struct err *err)
+static bool add_names(struct buf *b, struct str_list wanted, const struct name *known, size_t known_count,
+                      const char *what, struct err *err)
 {
-    if (count == 0)
-        return true;
-    buf_c(b, ":-CIPHER-ALL:-KX-ALL:-MAC-ALL");
-    for (size_t i = 0; i < count; i++) {
-        const char *found = NULL;
-        for (size_t j = 0; j < ARRAY_LEN(suites) && !found; j++)
-            if (str_eq(names[i], str_c(suites[j].go)))
-                found = suites[j].gnutls;
-        if (!found)
-            return err_set(err, ERR_INVALID, "unknown cipher: %.*s", STR_ARG(names[i]));
-        buf_printf(b, ":%s", found);
+    for (size_t i = 0; i < wanted.n; i++) {
+        size_t k = 0;
+        while (k < known_count && !str_eq(wanted.v[i], str_c(known[k].go)))
+            k++;
+        if (k == known_count)
+            return err_set(err, ERR_INVALID, "unknown %s: %.*s", what, STR_ARG(wanted.v[i]));
+        buf_printf(b, ":%s", known[k].gnutls);
     }
-    if (with_13)
-        buf_c(b, ":+AES-128-GCM:+AES-256-GCM:+CHACHA20-POLY1305:+AEAD");
     return true;
 }
 
-static bool add_curves(struct buf *b, const struct str *names, size_t count, struct err *err)
+static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool with_13, struct err *err)
 {
-    if (count == 0)
-        return true;
-    buf_c(b, ":-GROUP-ALL");
-    for (size_t i = 0; i < count; i++) {
-        const char *found = NULL;
-        for (size_t j = 0; j < ARRAY_LEN(curves) && !found; j++)
-            if (str_eq(names[i], str_c(curves[j].go)))
-                found = curves[j].gnutls;
-        if (!found)
-            return err_set(err, ERR_INVALID, "unknown curve: %.*s", STR_ARG(names[i]));
-        buf_printf(b, ":%s", found);
-    }
-    return true;
+    struct str_list ciphers = { spec->cipher_suites, spec->cipher_suites_count },
+                    groups = { spec->curves, spec->curves_count };
+    buf_c(b, ciphers.n ? ":-CIPHER-ALL:-KX-ALL:-MAC-ALL" : "");
+    if (!add_names(b, ciphers, suites, ARRAY_LEN(suites), "cipher", err))
+        return false;
+    buf_c(b, ciphers.n && with_13 ? ":+AES-128-GCM:+AES-256-GCM:+CHACHA20-POLY1305:+AEAD" : "");
+    buf_c(b, groups.n ? ":-GROUP-ALL" : "");
+    return add_names(b, groups, curves, ARRAY_LEN(curves), "curve", err);
 }
 
 /* A priority string from versions (defaults filled in), suites and curves. */
@@ -175,8 +163,7 @@ static bool make_priority(gnutls_priority_t *out, int min, int max, const struct
     for (int v = HTTP_TLS_13; v >= HTTP_TLS_10; v--)
         if (v >= min && v <= max)
             buf_printf(&b, ":+%s", version_names[v]);
-    bool ok = !spec || (add_suites(&b, spec->cipher_suites, spec->cipher_suites_count, max == HTTP_TLS_13, err) &&
-                        add_curves(&b, spec->curves, spec->curves_count, err));
+    bool ok = !spec || add_choices(&b, spec, max == HTTP_TLS_13, err);
     if (ok && min > max)
         ok = err_set(err, ERR_INVALID,
                      "tls_config.max_version must be greater than or equal to tls_config.min_version if both are specified");
@@ -312,7 +299,7 @@ bool tls_server_same_clients(const struct tls_server *a, const struct tls_server
     return memcmp(a->clients, b->clients, sizeof a->clients) == 0;
 }
 
-static void wipe(struct buf *b)
+void tls_wipe(struct buf *b)
 {
     if (b->p)
         explicit_bzero(b->p, b->n);
@@ -341,7 +328,7 @@ struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs
         s->allowed_sans_count = spec->allowed_sans_count;
     }
     digest_clients(s, buf_view(&ca));
-    wipe(&key);
+    tls_wipe(&key);
     buf_deinit(&cert);
     buf_deinit(&ca);
     if (ok)
@@ -442,7 +429,7 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
         keep_own(c);
     if (ok && ca.n == 0 && !c->insecure)
         tls_add_system_authorities(trusted_by(c->cred));
-    wipe(&key);
+    tls_wipe(&key);
     buf_deinit(&cert);
     buf_deinit(&ca);
     if (ok)
@@ -483,9 +470,7 @@ void tls_client_release(struct tls_client *c)
     if (c->priority)
         gnutls_priority_deinit(c->priority);
     free_files(c->files);
-    char *owned;
-    memcpy(&owned, &c->server_name.p, sizeof owned);
-    mem_free(owned);
+    mem_free((void *)(uintptr_t)c->server_name.p);
     mem_free(c);
 }
 

@@ -29,6 +29,8 @@ MUST_CHECK bool watched_file_read(struct watched_file *w, struct fs *fs, struct 
 bool watched_file_changed(struct watched_file *w);
 void watched_file_deinit(struct watched_file *w);
 
+void tls_wipe(struct buf *key); /* and frees */
+
 enum { TLS_FILES = 3 }; /* ca, cert, key */
 
 struct tls_server {

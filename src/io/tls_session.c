@@ -336,9 +336,7 @@ void tls_session_free(struct tls_session *s)
     gnutls_deinit(s->gnutls);
     tls_client_release(s->client);
     tls_server_release(s->server);
-    char *owned;
-    memcpy(&owned, &s->name.p, sizeof owned);
-    mem_free(owned);
+    mem_free((void *)(uintptr_t)s->name.p);
     mem_free(s);
 }
 
