@@ -51,68 +51,67 @@ void bucket_register_metrics(struct bucket *b, struct metric_registry *r, struct
     b->stats = s;
 }
 
-/* Counts a call that has ended; that something is not there is no failure. */
-static bool ended(struct bucket *b, enum operation op, struct stopwatch watch, bool ok, const struct err *err)
+struct call {
+    struct bucket *bucket;
+    struct stopwatch watch;
+    struct buf memory;
+    struct str name; /* with the prefix */
+};
+
+static bool begin(struct call *c, struct bucket *b, struct str name, struct err *err)
 {
-    struct bucket_stats *s = b->stats;
+    *c = (struct call){ .bucket = b, .watch = stopwatch_start(), .name = name };
+    if (atomic_load(&b->stopped))
+        return err_set(err, ERR_CANCELLED, "the bucket is closed");
+    if (b->prefix.n) {
+        buf_str(&c->memory, buf_view(&b->prefix));
+        buf_str(&c->memory, name);
+        c->name = buf_view(&c->memory);
+    }
+    return true;
+}
+
+/* Counts a call that has ended; that something is not there is no failure. */
+static bool end(struct call *c, enum operation op, bool ok, const struct err *err)
+{
+    struct bucket_stats *s = c->bucket->stats;
+    buf_deinit(&c->memory);
     if (!s)
         return ok;
+    if (ok && op == OP_UPLOAD)
+        gauge_set(s->uploaded, (double)clock_wall_ms() / 1000);
     counter_add_shared(s->done[op], 1);
     if (ok)
-        histogram_observe(s->took[op], stopwatch_seconds(watch));
+        histogram_observe(s->took[op], stopwatch_seconds(c->watch));
     else if (err->code != ERR_NOT_FOUND && err->code != ERR_CANCELLED)
         counter_add_shared(s->failed[op], 1);
     return ok;
 }
 
-static bool is_stopped(struct bucket *b, struct err *err)
-{
-    return atomic_load(&b->stopped) && !err_set(err, ERR_CANCELLED, "the bucket is closed");
-}
-
-static struct str full(const struct bucket *b, struct buf *memory, struct str name)
-{
-    if (b->prefix.n == 0)
-        return name;
-    buf_str(memory, buf_view(&b->prefix));
-    buf_str(memory, name);
-    return buf_view(memory);
-}
-
 bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
-    bool whole = at == 0 && n == BUCKET_TO_END;
-    if (is_stopped(b, err))
-        return false;
-    bool ok = n == 0 || b->ops->get(b, full(b, &memory, name), at, n, out, err);
-    buf_deinit(&memory);
-    return ended(b, whole ? OP_GET : OP_GET_RANGE, watch, ok, err);
+    struct call c;
+    enum operation op = at == 0 && n == BUCKET_TO_END ? OP_GET : OP_GET_RANGE;
+    return begin(&c, b, name, err) && end(&c, op, n == 0 || b->ops->get(b, c.name, at, n, out, err), err);
 }
 
 bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
+    struct call c;
     struct fs_file *file;
-    if (is_stopped(b, err) || !fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err))
+    if (!begin(&c, b, name, err) || !fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err)) {
+        buf_deinit(&c.memory);
         return false;
-    bool ok = b->ops->get_file(b, full(b, &memory, name), fs, file, err);
+    }
+    bool ok = b->ops->get_file(b, c.name, fs, file, err);
     fs->close(fs, file);
-    buf_deinit(&memory);
-    return ended(b, OP_GET, watch, ok, err) || err_wrap(err, "download %.*s", STR_ARG(name));
+    return end(&c, OP_GET, ok, err) || err_wrap(err, "download %.*s", STR_ARG(name));
 }
 
 bool bucket_stat(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
-    if (is_stopped(b, err))
-        return false;
-    bool ok = b->ops->stat(b, full(b, &memory, name), o, err);
-    buf_deinit(&memory);
-    return ended(b, OP_ATTRIBUTES, watch, ok, err);
+    struct call c;
+    return begin(&c, b, name, err) && end(&c, OP_ATTRIBUTES, b->ops->stat(b, c.name, o, err), err);
 }
 
 bool bucket_exists(struct bucket *b, struct str name, bool *there, struct err *err)
@@ -126,44 +125,22 @@ bool bucket_exists(struct bucket *b, struct str name, bool *there, struct err *e
     return false;
 }
 
-static bool uploaded(struct bucket *b, struct stopwatch watch, bool ok, const struct err *err)
-{
-    if (ok && b->stats)
-        gauge_set(b->stats->uploaded, (double)clock_wall_ms() / 1000);
-    return ended(b, OP_UPLOAD, watch, ok, err);
-}
-
 bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
-    if (is_stopped(b, err))
-        return false;
-    bool ok = b->ops->put(b, full(b, &memory, name), bytes, err);
-    buf_deinit(&memory);
-    return uploaded(b, watch, ok, err);
+    struct call c;
+    return begin(&c, b, name, err) && end(&c, OP_UPLOAD, b->ops->put(b, c.name, bytes, err), err);
 }
 
 bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
-    if (is_stopped(b, err))
-        return false;
-    bool ok = b->ops->put_file(b, full(b, &memory, name), fs, path, err);
-    buf_deinit(&memory);
-    return uploaded(b, watch, ok, err);
+    struct call c;
+    return begin(&c, b, name, err) && end(&c, OP_UPLOAD, b->ops->put_file(b, c.name, fs, path, err), err);
 }
 
 bool bucket_remove(struct bucket *b, struct str name, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
-    if (is_stopped(b, err))
-        return false;
-    bool ok = b->ops->remove(b, full(b, &memory, name), err);
-    buf_deinit(&memory);
-    return ended(b, OP_DELETE, watch, ok, err);
+    struct call c;
+    return begin(&c, b, name, err) && end(&c, OP_DELETE, b->ops->remove(b, c.name, err), err);
 }
 
 /* ---- lists ---- */
@@ -184,17 +161,13 @@ static bool without_prefix(void *arg, const struct bucket_object *o, struct err 
 
 bool bucket_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
 {
-    struct buf memory = { 0 };
-    struct stopwatch watch = stopwatch_start();
+    struct call c;
     struct listing l = { b->prefix.n, visit, arg };
-    if (is_stopped(b, err))
+    if (!begin(&c, b, folder, err))
         return false;
-    struct str name = full(b, &memory, folder);
-    while (name.n && name.p[name.n - 1] == '/')
-        name.n--;
-    bool ok = b->ops->list(b, name, recursive, without_prefix, &l, err);
-    buf_deinit(&memory);
-    return ended(b, OP_ITER, watch, ok, err);
+    while (str_ends(c.name, STR("/")))
+        c.name.n--;
+    return end(&c, OP_ITER, b->ops->list(b, c.name, recursive, without_prefix, &l, err), err);
 }
 
 static bool remove_one(void *arg, const struct bucket_object *o, struct err *err)

@@ -194,8 +194,6 @@ static bool folder_remove(struct bucket *b, struct str name, struct err *err)
 
 /* ---- lists ---- */
 
-static bool list_folder(struct folder_bucket *f, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err);
-
 static bool show(struct folder_bucket *f, struct str name, struct buf *path, bool recursive, bucket_visit *visit, void *arg, struct err *err)
 {
     struct fs_stat st;
@@ -205,7 +203,7 @@ static bool show(struct folder_bucket *f, struct str name, struct buf *path, boo
     if (!f->fs->stat(f->fs, path_of(f, path, name), &st, &why))
         return why.code == ERR_NOT_FOUND || err_set(err, why.code, "%s", why.text); /* removed meanwhile is fine */
     if (st.is_dir && recursive)
-        return list_folder(f, name, true, visit, arg, err);
+        return f->base.ops->list(&f->base, name, true, visit, arg, err);
     struct buf text = { 0 };
     buf_printf(&text, "%.*s%s", STR_ARG(name), st.is_dir ? "/" : "");
     bool ok = visit(arg, &(struct bucket_object){ buf_view(&text), st.is_dir ? 0 : st.size_bytes, st.mtime_ms }, err);
@@ -213,8 +211,10 @@ static bool show(struct folder_bucket *f, struct str name, struct buf *path, boo
     return ok;
 }
 
-static bool list_folder(struct folder_bucket *f, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
+static bool folder_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg,
+                        struct err *err)
 {
+    struct folder_bucket *f = folder_of(b);
     struct buf path = { 0 }, names = { 0 }, name = { 0 };
     struct err why = { 0 };
     bool ok = f->fs->list(f->fs, path_of(f, &path, folder), &names, &why);
@@ -235,11 +235,6 @@ static bool list_folder(struct folder_bucket *f, struct str folder, bool recursi
     buf_deinit(&names);
     buf_deinit(&name);
     return ok;
-}
-
-static bool folder_list(struct bucket *b, struct str folder, bool recursive, bucket_visit *visit, void *arg, struct err *err)
-{
-    return list_folder(folder_of(b), folder, recursive, visit, arg, err);
 }
 
 static void folder_free(struct bucket *b)

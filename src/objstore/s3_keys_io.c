@@ -43,9 +43,7 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
     struct s3_keys *k = arg;
     struct buf b = { 0 };
     bool ok = fs_read_file(k->fs, path, FILE_BYTES_MAX, &b, err);
-    if (ok)
-        *text = arena_str(&k->memory, str_trim(buf_view(&b)));
-    buf_deinit(&b);
+    *text = str_trim(arena_str_take(&k->memory, &b));
     return ok;
 }
 
@@ -75,25 +73,20 @@ static void remember(void *arg, struct str key, struct str value)
 
 /* ---- asking ---- */
 
-struct asked {
-    struct arena *arena;
-    struct aws_answer answer;
-};
-
-static void answered(void *arg, const struct http_result *r)
-{
-    struct asked *q = arg;
-    q->answer = (struct aws_answer){ r->arrived, r->status, arena_str(q->arena, r->body), r->err };
-}
-
 static bool ask(struct s3_keys *k, const struct aws_request *q, const _Atomic bool *stop, struct aws_answer *answer)
 {
-    struct asked asked = { .arena = &k->memory };
-    struct http_call call = { .method = q->method, .url = q->url, .headers = q->headers, .headers_count = q->headers_count, .body = q->body,
-                              .config = q->http, .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS, .done = answered, .arg = &asked };
-    struct http_call *calls[] = { &call };
-    bool ended = http_blocking_run(k->blocking, calls, 1, stop);
-    *answer = asked.answer;
+    struct buf body = { 0 };
+    struct http_ending end;
+    struct http_call call = { .method = q->method,
+                              .url = q->url,
+                              .headers = q->headers,
+                              .headers_count = q->headers_count,
+                              .body = q->body,
+                              .config = q->http,
+                              .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS,
+                              .body_into = &body };
+    bool ended = http_blocking_ask(k->blocking, &call, stop, &end);
+    *answer = (struct aws_answer){ end.arrived, end.status, arena_str_take(&k->memory, &body), end.err };
     return ended;
 }
 
