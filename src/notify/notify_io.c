@@ -65,9 +65,7 @@ struct cached_renderer {
 #define SPARES_MAX READY_MAX
 
 struct notify_io {
-    struct loop *loop;
     struct notify_io_options o;
-    struct buf user_agent;
     struct http_client *http;
     struct dns *dns;
     struct smtp_client *smtp;
@@ -143,7 +141,7 @@ static void route_label_failed(void *arg, struct str name, const struct err *err
 static void answer(struct running *r, enum send_verdict verdict, const struct send_error *why)
 {
     struct notify_io *io = r->io;
-    const struct notify_result result = {
+    struct notify_result result = {
         .attempt = r->a.id,
         .verdict = verdict,
         .reason = why->reason,
@@ -155,8 +153,7 @@ static void answer(struct running *r, enum send_verdict verdict, const struct se
     };
     (void)map64_remove(&io->running, r->a.id);
     leave_line(r);
-    struct notify_result shown = result;
-    io->o.result(io->o.arg, &shown);
+    io->o.result(io->o.arg, &result);
     notification_release(r->a.n);
     notify_receivers_release(r->a.receivers);
     running_free(r);
@@ -381,10 +378,8 @@ struct http_client *notify_io_client(struct notify_io *io)
 struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *options)
 {
     struct notify_io *io = MEM_NEW(struct notify_io);
-    io->loop = l;
     io->o = *options;
-    buf_str(&io->user_agent, options->user_agent);
-    io->http = http_client_new(l, &(struct http_client_options){ .user_agent = buf_view(&io->user_agent) });
+    io->http = http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent });
     io->dns = dns_new(l);
     io->smtp = smtp_client_new(l, io->dns);
     io->cache = send_cache_new();
@@ -413,6 +408,5 @@ void notify_io_free(struct notify_io *io)
     send_cache_free(io->cache);
     map64_deinit(&io->running);
     map64_deinit(&io->lines);
-    buf_deinit(&io->user_agent);
     mem_free(io);
 }

@@ -1,6 +1,7 @@
 /* What all receivers share: the global defaults with their pair rules, and the ways to inherit them. */
 #include "notify/receivers_config.h"
 
+#include "http/ip.h"
 #include "http/url.h"
 
 /* ---- host:port ---- */
@@ -21,8 +22,7 @@ static void smarthost_emit(struct yaml_emitter *e, const void *value)
 {
     const struct smtp_smarthost *h = value;
     struct buf b = { 0 };
-    bool v6 = str_find_byte(h->host, ':') != STR_NPOS;
-    buf_printf(&b, v6 ? "[%.*s]:%.*s" : "%.*s:%.*s", STR_ARG(h->host), STR_ARG(h->port));
+    host_port_join(&b, h->host, h->port);
     yaml_emit_str(e, buf_view(&b));
     buf_deinit(&b);
 }

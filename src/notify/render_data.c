@@ -4,7 +4,7 @@
  * made here lives in the arena given or borrows from the notification. */
 #include "notify/render_data.h"
 
-#include "json/reader.h"
+#include "http/json_members.h"
 
 #define ALERTS_MAX 100000 /* of a JSON file */
 #define LABELS_MAX 10000
@@ -85,8 +85,11 @@ static const struct label *sorted_pairs(struct arena *a, const struct tval *kv)
     return v;
 }
 
-static void write_pairs(const struct label *l, size_t n, size_t first, struct buf *out)
+/* This and the methods below serve Pairs too, whose order sorted_pairs() leaves as it is. */
+static void kv_string(const struct tval *self, struct buf *out)
 {
+    const struct label *l = self->v.ref.p;
+    size_t n = self->v.ref.n, first = alertname_at(l, n);
     for (size_t i = 0; i < n; i++) {
         /* As sorted_pairs() would have it: `first` leads, the others keep their order. */
         const struct label *p = first == n ? &l[i] : i == 0 ? &l[first] : &l[i <= first ? i - 1 : i];
@@ -98,39 +101,31 @@ static void write_pairs(const struct label *l, size_t n, size_t first, struct bu
     }
 }
 
-static void pairs_string(const struct tval *self, struct buf *out)
-{
-    write_pairs(self->v.ref.p, self->v.ref.n, self->v.ref.n, out);
-}
-
-static void kv_string(const struct tval *self, struct buf *out)
-{
-    write_pairs(self->v.ref.p, self->v.ref.n, alertname_at(self->v.ref.p, self->v.ref.n), out);
-}
-
 #define METHOD(name_)                                                                              \
     static bool name_(struct tval_call *c, const struct tval *self, const struct tval *args, size_t args_count, \
                       struct tval *out, struct err *err)
 
-static void strings_of(struct tval_call *c, const struct label *l, size_t n, bool values, struct tval *out)
+static void strings_of(struct tval_call *c, const struct tval *self, bool values, struct tval *out)
 {
+    const struct label *l = sorted_pairs(c->arena, self);
+    size_t n = self->v.ref.n;
     struct str *v = arena_alloc_array(c->arena, n + 1, sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = values ? l[i].value : l[i].name;
     *out = tval_ref(&tval_strs_class, v, n);
 }
 
-METHOD(pairs_names)
+METHOD(kv_names)
 {
     (void)args, (void)args_count, (void)err;
-    strings_of(c, self->v.ref.p, self->v.ref.n, false, out);
+    strings_of(c, self, false, out);
     return true;
 }
 
-METHOD(pairs_values)
+METHOD(kv_values)
 {
     (void)args, (void)args_count, (void)err;
-    strings_of(c, self->v.ref.p, self->v.ref.n, true, out);
+    strings_of(c, self, true, out);
     return true;
 }
 
@@ -144,8 +139,8 @@ METHOD(text_method)
 }
 
 static const struct tval_method pairs_methods[] = {
-    { STR_INIT("Names"), "", pairs_names },
-    { STR_INIT("Values"), "", pairs_values },
+    { STR_INIT("Names"), "", kv_names },
+    { STR_INIT("Values"), "", kv_values },
     { STR_INIT("String"), "", text_method },
 };
 static const struct tval_class pairs_class = { .name = STR_INIT("template.Pairs"),
@@ -154,7 +149,7 @@ static const struct tval_class pairs_class = { .name = STR_INIT("template.Pairs"
                                                .at = pairs_at,
                                                .methods = pairs_methods,
                                                .methods_count = ARRAY_LEN(pairs_methods),
-                                               .string = pairs_string };
+                                               .string = kv_string };
 
 METHOD(kv_sorted_pairs)
 {
@@ -162,20 +157,6 @@ METHOD(kv_sorted_pairs)
     size_t n = self->v.ref.n;
     const void *p = n > 0 ? (const void *)sorted_pairs(c->arena, self) : "";
     *out = tval_ref(&pairs_class, p, n);
-    return true;
-}
-
-METHOD(kv_names)
-{
-    (void)args, (void)args_count, (void)err;
-    strings_of(c, sorted_pairs(c->arena, self), self->v.ref.n, false, out);
-    return true;
-}
-
-METHOD(kv_values)
-{
-    (void)args, (void)args_count, (void)err;
-    strings_of(c, sorted_pairs(c->arena, self), self->v.ref.n, true, out);
     return true;
 }
 
@@ -440,9 +421,8 @@ static void alert_from(struct arena *a, const struct notification_alert *na, str
         .ends_at = na->resolved ? na->ends_at : WIRE_TIME_ZERO,
         .ends_offset_s = na->resolved ? al->ends_offset_s : 0,
         .generator_url = al->family->generator_url,
-        .fingerprint = arena_str(a, buf_view(&fp)),
+        .fingerprint = arena_str_take(a, &fp),
     };
-    buf_deinit(&fp);
 }
 
 void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max, struct render_data *out)
@@ -517,18 +497,13 @@ void render_alerts_json(struct json_writer *w, const struct render_data *d)
 
 /* ---- JSON in ---- */
 
-static int label_order(const void *a, const void *b)
-{
-    return str_cmp(((const struct label *)a)->name, ((const struct label *)b)->name);
-}
-
 /* Sorts by name; of equal names the last given stays (Go's maps), empty values stay too. */
 static size_t sort_labels(struct label *v, size_t n)
 {
     for (size_t i = 1; i < n; i++) { /* stable, and label sets are short */
         struct label l = v[i];
         size_t k = i;
-        for (; k > 0 && label_order(&v[k - 1], &l) > 0; k--)
+        for (; k > 0 && str_cmp(v[k - 1].name, l.name) > 0; k--)
             v[k] = v[k - 1];
         v[k] = l;
     }
@@ -539,8 +514,9 @@ static size_t sort_labels(struct label *v, size_t n)
     return kept;
 }
 
-static bool read_labels(struct json_reader *r, struct labels *out)
+static bool read_labels(struct json_reader *r, void *into)
 {
+    struct labels *out = into;
     struct str key;
     if (jr_peek(r) == JR_NULL) {
         *out = (struct labels){ 0 };
@@ -563,53 +539,40 @@ static bool read_labels(struct json_reader *r, struct labels *out)
     return true;
 }
 
-static bool read_time(struct json_reader *r, struct wire_time *t, int32_t *offset_s)
+struct time_into {
+    struct wire_time *t;
+    int32_t *offset_s;
+};
+
+static bool read_time(struct json_reader *r, void *into)
 {
+    const struct time_into *out = into;
     struct str s;
     if (jr_peek(r) == JR_NULL)
         return jr_null(r);
-    if (!jr_str(r, &s))
-        return false;
-    return rfc3339_parse(s, t, offset_s) || jr_fail(r, "parsing time \"%.*s\"", STR_ARG(s));
-}
-
-static bool read_text(struct json_reader *r, struct str *out)
-{
-    return jr_peek(r) == JR_NULL ? jr_null(r) : jr_str(r, out);
+    return jr_str(r, &s) &&
+           (rfc3339_parse(s, out->t, out->offset_s) || jr_fail(r, "parsing time \"%.*s\"", STR_ARG(s)));
 }
 
 static bool read_alert(struct json_reader *r, struct render_alert *a)
 {
-    struct str key;
-    bool ok = true;
+    const struct json_member members[] = {
+        { "status", .text = &a->status },
+        { "labels", .read = read_labels, .into = &a->labels },
+        { "annotations", .read = read_labels, .into = &a->annotations },
+        { "startsAt", .read = read_time, .into = &(struct time_into){ &a->starts_at, &a->starts_offset_s } },
+        { "endsAt", .read = read_time, .into = &(struct time_into){ &a->ends_at, &a->ends_offset_s } },
+        { "generatorURL", .text = &a->generator_url },
+        { "fingerprint", .text = &a->fingerprint },
+        { 0 },
+    };
     a->starts_at = a->ends_at = WIRE_TIME_ZERO;
-    if (jr_peek(r) == JR_NULL)
-        return jr_null(r);
-    if (!jr_object(r))
-        return false;
-    while (ok && jr_member(r, &key)) {
-        if (str_eq_nocase(key, STR("status")))
-            ok = read_text(r, &a->status);
-        else if (str_eq_nocase(key, STR("labels")))
-            ok = read_labels(r, &a->labels);
-        else if (str_eq_nocase(key, STR("annotations")))
-            ok = read_labels(r, &a->annotations);
-        else if (str_eq_nocase(key, STR("startsAt")))
-            ok = read_time(r, &a->starts_at, &a->starts_offset_s);
-        else if (str_eq_nocase(key, STR("endsAt")))
-            ok = read_time(r, &a->ends_at, &a->ends_offset_s);
-        else if (str_eq_nocase(key, STR("generatorURL")))
-            ok = read_text(r, &a->generator_url);
-        else if (str_eq_nocase(key, STR("fingerprint")))
-            ok = read_text(r, &a->fingerprint);
-        else
-            ok = jr_skip(r);
-    }
-    return ok;
+    return jr_peek(r) == JR_NULL ? jr_null(r) : members_read(r, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL);
 }
 
-static bool read_alerts(struct json_reader *r, struct render_data *out)
+static bool read_alerts(struct json_reader *r, void *into)
 {
+    struct render_data *out = into;
     out->alerts = NULL;
     out->alerts_count = 0;
     if (jr_peek(r) == JR_NULL)
@@ -632,94 +595,47 @@ static bool read_alerts(struct json_reader *r, struct render_data *out)
     return true;
 }
 
-static bool read_member(struct json_reader *r, struct str key, struct render_data *out)
-{
-    if (str_eq_nocase(key, STR("receiver")))
-        return read_text(r, &out->receiver);
-    if (str_eq_nocase(key, STR("status")))
-        return read_text(r, &out->status);
-    if (str_eq_nocase(key, STR("alerts")))
-        return read_alerts(r, out);
-    if (str_eq_nocase(key, STR("notification_reason")))
-        return read_text(r, &out->notification_reason);
-    if (str_eq_nocase(key, STR("groupLabels")))
-        return read_labels(r, &out->group_labels);
-    if (str_eq_nocase(key, STR("commonLabels")))
-        return read_labels(r, &out->common_labels);
-    if (str_eq_nocase(key, STR("commonAnnotations")))
-        return read_labels(r, &out->common_annotations);
-    if (str_eq_nocase(key, STR("routeLabels")))
-        return read_labels(r, &out->route_labels);
-    if (str_eq_nocase(key, STR("externalURL")))
-        return read_text(r, &out->external_url);
-    return jr_skip(r);
-}
-
 bool render_data_from_json(struct arena *a, struct str json, struct render_data *out, struct err *err)
 {
-    struct json_reader r;
-    struct str key;
+    const struct json_member members[] = {
+        { "receiver", .text = &out->receiver },
+        { "status", .text = &out->status },
+        { "alerts", .read = read_alerts, .into = out },
+        { "notification_reason", .text = &out->notification_reason },
+        { "groupLabels", .read = read_labels, .into = &out->group_labels },
+        { "commonLabels", .read = read_labels, .into = &out->common_labels },
+        { "commonAnnotations", .read = read_labels, .into = &out->common_annotations },
+        { "routeLabels", .read = read_labels, .into = &out->route_labels },
+        { "externalURL", .text = &out->external_url },
+        { 0 },
+    };
     *out = (struct render_data){ 0 };
-    json_reader_init(&r, json, a);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key))
-        ok = read_member(&r, key, out);
-    return jr_finish(&r, err);
+    return members_parse(a, json, members, MEMBERS_ANY_CASE | MEMBERS_OR_NULL, err);
 }
 
 /* ---- the sample ---- */
 
-static struct labels sample_labels(struct arena *a, const char *const *pairs)
-{
-    size_t n = 0;
-    while (pairs[n])
-        n += 2;
-    struct label *v = arena_alloc_array(a, n / 2 + 1, sizeof *v);
-    for (size_t i = 0; i < n / 2; i++)
-        v[i] = (struct label){ str_c(pairs[2 * i]), str_c(pairs[2 * i + 1]) };
-    return (struct labels){ v, sort_labels(v, n / 2) };
-}
-
-static const struct render_alert *sample_alert(struct arena *a, const char *status, const char *const *labels,
-                                               const char *const *annotations, struct wire_time starts,
-                                               struct wire_time ends, const char *id)
-{
-    struct render_alert *al = ARENA_NEW(a, struct render_alert);
-    *al = (struct render_alert){ .status = str_c(status),
-                                 .labels = sample_labels(a, labels),
-                                 .annotations = sample_labels(a, annotations),
-                                 .starts_at = starts,
-                                 .ends_at = ends,
-                                 .generator_url = STR("https://generatorurl.com"),
-                                 .fingerprint = str_c(id) };
-    return al;
-}
-
-#define COMMON_LABELS      "commonlabelkey1", "commonlabelvalue1", "commonlabelkey2", "commonlabelvalue2"
-#define COMMON_ANNOTATIONS "commonannotationkey1", "commonannotationvalue1", "commonannotationkey2", "commonannotationvalue2"
+#define COMMON_LABELS "\"commonlabelkey1\":\"commonlabelvalue1\",\"commonlabelkey2\":\"commonlabelvalue2\""
+#define COMMON_ANNOTATIONS                                                                                             \
+    "\"commonannotationkey1\":\"commonannotationvalue1\",\"commonannotationkey2\":\"commonannotationvalue2\""
 
 void render_data_sample(struct arena *a, struct wire_time now, struct render_data *out)
 {
-    static const char *const group[] = { "grouplabelkey1", "grouplabelvalue1", "grouplabelkey2", "grouplabelvalue2", NULL };
-    static const char *const labels[] = { COMMON_LABELS, NULL };
-    static const char *const annotations[] = { COMMON_ANNOTATIONS, NULL };
-    static const char *const labels1[] = { "label1", "value1", "label2", "value2", "instance", "foo.bar:1234",
-                                           COMMON_LABELS, NULL };
-    static const char *const annotations1[] = { "annotation1", "value1", "annotation2", "value2", COMMON_ANNOTATIONS,
-                                                NULL };
-    static const char *const labels2[] = { "foo", "bar", "baz", "qux", COMMON_LABELS, NULL };
-    static const char *const annotations2[] = { "aaa", "bbb", "ccc", "ddd", COMMON_ANNOTATIONS, NULL };
-    const struct render_alert **alerts = arena_alloc_array(a, 2, sizeof(struct render_alert *));
-    alerts[0] = sample_alert(a, "firing", labels1, annotations1, wire_time_add_ms(now, -5 * 60 * 1000), now,
-                             "fingerprint1");
-    alerts[1] = sample_alert(a, "resolved", labels2, annotations2, wire_time_add_ms(now, -10 * 60 * 1000), now,
-                             "fingerprint2");
-    *out = (struct render_data){ .receiver = STR("receiver"),
-                                 .status = STR("alertstatus"),
-                                 .alerts = alerts,
-                                 .alerts_count = 2,
-                                 .group_labels = sample_labels(a, group),
-                                 .common_labels = sample_labels(a, labels),
-                                 .common_annotations = sample_labels(a, annotations),
-                                 .external_url = STR("https://example.com") };
+    static const char sample[] =
+        "{\"receiver\":\"receiver\",\"status\":\"alertstatus\",\"externalURL\":\"https://example.com\","
+        "\"groupLabels\":{\"grouplabelkey1\":\"grouplabelvalue1\",\"grouplabelkey2\":\"grouplabelvalue2\"},"
+        "\"commonLabels\":{" COMMON_LABELS "},\"commonAnnotations\":{" COMMON_ANNOTATIONS "},\"alerts\":["
+        "{\"status\":\"firing\",\"fingerprint\":\"fingerprint1\",\"generatorURL\":\"https://generatorurl.com\","
+        "\"labels\":{\"label1\":\"value1\",\"label2\":\"value2\",\"instance\":\"foo.bar:1234\"," COMMON_LABELS "},"
+        "\"annotations\":{\"annotation1\":\"value1\",\"annotation2\":\"value2\"," COMMON_ANNOTATIONS "}},"
+        "{\"status\":\"resolved\",\"fingerprint\":\"fingerprint2\",\"generatorURL\":\"https://generatorurl.com\","
+        "\"labels\":{\"foo\":\"bar\",\"baz\":\"qux\"," COMMON_LABELS "},"
+        "\"annotations\":{\"aaa\":\"bbb\",\"ccc\":\"ddd\"," COMMON_ANNOTATIONS "}}]}";
+    bool ok = render_data_from_json(a, str_c(sample), out, &(struct err){ 0 });
+    ASSERT(ok);
+    for (size_t i = 0; i < out->alerts_count; i++) {
+        struct render_alert *alert = (struct render_alert *)(uintptr_t)out->alerts[i];
+        alert->starts_at = wire_time_add_ms(now, -(int64_t)(i + 1) * 5 * 60 * 1000);
+        alert->ends_at = now;
+    }
 }

@@ -17,10 +17,8 @@ void send_render_init(struct send_render *r, struct send_attempt *at, size_t ale
     *r = (struct send_render){ .at = at, .bytes_left = SEND_TEXT_BYTES_MAX };
     render_data_from(at->arena, at->n, alerts_max, &r->data);
     r->data.route_labels = at->route_labels;
-    if (!r->data.route_labels.v) {
-        static const struct label none;
-        r->data.route_labels = (struct labels){ &none, 0 };
-    }
+    if (!r->data.route_labels.v)
+        r->data.route_labels = (struct labels){ ARENA_NEW(at->arena, struct label), 0 };
     r->hooks = (struct template_hooks){
         .zone = at->env->zone, .route_labels = at->route_labels, .route_labels_rendered = true
     };
@@ -72,6 +70,19 @@ struct str send_text(struct send_render *r, struct str text)
 struct str send_html(struct send_render *r, struct str text)
 {
     return render(r, text, true);
+}
+
+struct str send_field(struct send_render *r, struct str text, const char *name_fmt, ...)
+{
+    bool had_failed = r->failed;
+    struct str s = send_text(r, text);
+    if (r->failed && !had_failed) {
+        va_list ap;
+        va_start(ap, name_fmt);
+        err_wrap(&r->err, "%s", arena_vprintf(r->at->arena, name_fmt, ap).p);
+        va_end(ap);
+    }
+    return s;
 }
 
 /* ---- texts ---- */
@@ -132,6 +143,16 @@ bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct 
     return ok;
 }
 
+bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim, const char *prefix,
+                 struct send_error *why)
+{
+    struct err err = { 0 };
+    if (text->n > 0 || send_read_file(at, file, trim, text, &err))
+        return true;
+    send_fail(why, SEND_REASON_OTHER, "%s: %s", prefix, err.text);
+    return false;
+}
+
 bool receiver_load_secret(const struct receiver_env *env, struct arena *a, struct str path, const char *prefix,
                           struct str *out, struct err *err)
 {
@@ -185,24 +206,48 @@ void send_data_set(struct send_attempt *at, struct str key, struct str value)
 
 #define BODY_BYTES_USUAL 1024 /* of a group of one alert: no growing in steps */
 
-void send_body_init(struct send_body *b)
+struct json_writer *send_json(struct send_attempt *at)
 {
-    b->buf = (struct buf){ 0 };
-    buf_reserve(&b->buf, BODY_BYTES_USUAL);
-    json_writer_init(&b->json, &b->buf);
+    struct json_writer *w = ARENA_NEW(at->arena, struct json_writer);
+    json_writer_init(w, ARENA_NEW(at->arena, struct buf));
+    return w;
 }
 
-struct str send_body_finish(struct send_body *b, struct arena *a)
+struct str send_json_take(struct send_attempt *at, struct json_writer *w)
 {
-    buf_byte(&b->buf, '\n');
-    struct str s = arena_str(a, buf_view(&b->buf));
-    buf_deinit(&b->buf);
-    return s;
+    return arena_str_take(at->arena, w->out);
 }
 
-void send_body_drop(struct send_body *b)
+struct json_writer *send_object(struct send_attempt *at)
 {
-    buf_deinit(&b->buf);
+    struct json_writer *w = send_json(at);
+    buf_reserve(w->out, BODY_BYTES_USUAL);
+    jw_object(w);
+    return w;
+}
+
+struct str send_object_end(struct send_attempt *at, struct json_writer *w)
+{
+    buf_c(w->out, "}\n");
+    return send_json_take(at, w);
+}
+
+const char *send_quote(struct send_attempt *at, struct str text)
+{
+    struct json_writer *w = send_json(at);
+    jw_str(w, text);
+    return send_json_take(at, w).p;
+}
+
+void jw_items(struct json_writer *w, struct str key, struct json_writer *items)
+{
+    if (items->out->n > 0) {
+        jw_key(w, key);
+        jw_array(w);
+        jw_raw(w, buf_view(items->out));
+        jw_array_end(w);
+    }
+    buf_deinit(items->out);
 }
 
 void jw_optional(struct json_writer *w, struct str key, struct str value)
@@ -225,9 +270,11 @@ static void labels_member(struct json_writer *w, struct str key, struct labels l
     render_labels_json(w, ls);
 }
 
-void send_data_members(struct json_writer *w, const struct send_render *r, const struct notification *n)
+struct str send_data_body(struct send_render *r, const char *version, size_t truncated)
 {
+    const struct notification *n = r->at->n;
     const struct render_data *d = &r->data;
+    struct json_writer *w = send_object(r->at);
     jw_kv(w, STR("receiver"), d->receiver);
     jw_kv(w, STR("status"), d->status);
     jw_key(w, STR("alerts"));
@@ -238,6 +285,11 @@ void send_data_members(struct json_writer *w, const struct send_render *r, const
     labels_member(w, STR("commonAnnotations"), d->common_annotations);
     labels_member(w, STR("routeLabels"), d->route_labels);
     jw_kv(w, STR("externalURL"), d->external_url);
+    jw_kv(w, STR("version"), str_c(version));
+    jw_kv(w, STR("groupKey"), n->group_key);
+    jw_key(w, STR("truncatedAlerts"));
+    jw_u64(w, truncated);
+    return send_object_end(r->at, w);
 }
 
 /* ---- requests ---- */
@@ -258,9 +310,6 @@ void send_post_json(struct send_attempt *at, struct send_request *next, struct s
 enum send_verdict send_hook_step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
                                  struct send_error *why, const struct send_hook *hook)
 {
-    struct err err = { 0 };
-    if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
     if (res)
         return send_check_status(res, 0, res->body, why);
     struct send_render r;
@@ -269,8 +318,8 @@ enum send_verdict send_hook_step(struct send_attempt *at, const struct send_resp
     struct str body = hook->build_body(at, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
-    if (url.n == 0 && !send_read_file(at, hook->url_file, true, &url, &err))
-        return send_fail(why, SEND_REASON_OTHER, "read webhook_url_file: %s", err.text);
+    if (!send_secret(at, &url, hook->url_file, true, "read webhook_url_file", why))
+        return SEND_FAIL;
     send_post_json(at, next, url, body);
     next->secret_url = true;
     return SEND_REQUEST;
@@ -278,19 +327,12 @@ enum send_verdict send_hook_step(struct send_attempt *at, const struct send_resp
 
 /* ---- verdicts ---- */
 
-static enum send_verdict end(struct send_error *why, enum send_verdict verdict, enum send_reason reason,
-                             const char *fmt, va_list ap)
-{
-    why->reason = reason;
-    err_vset(&why->err, ERR_INVALID, fmt, ap);
-    return verdict;
-}
-
 enum send_verdict send_fail(struct send_error *why, enum send_reason reason, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    end(why, SEND_FAIL, reason, fmt, ap);
+    why->reason = reason;
+    err_vset(&why->err, ERR_INVALID, fmt, ap);
     va_end(ap);
     return SEND_FAIL;
 }
@@ -299,7 +341,8 @@ enum send_verdict send_retry(struct send_error *why, enum send_reason reason, co
 {
     va_list ap;
     va_start(ap, fmt);
-    end(why, SEND_RETRY, reason, fmt, ap);
+    why->reason = reason;
+    err_vset(&why->err, ERR_INVALID, fmt, ap);
     va_end(ap);
     return SEND_RETRY;
 }
@@ -340,7 +383,8 @@ enum send_verdict send_no_answer(const struct send_response *res, struct send_er
 enum send_verdict send_check_status(const struct send_response *res, int retry_code, struct str detail,
                                     struct send_error *why)
 {
-    ASSERT(res->arrived);
+    if (!res->arrived)
+        return send_no_answer(res, why, NULL, 0);
     if (res->status / 100 == 2)
         return SEND_DONE;
     bool retry = res->status / 100 == 5 || (retry_code != 0 && res->status == retry_code);
@@ -359,12 +403,19 @@ enum send_verdict send_unreadable_json(struct send_error *why, struct str body, 
     return SEND_RETRY;
 }
 
-enum send_verdict send_name_channel(struct send_error *why, struct str channel, enum send_verdict verdict)
+struct str send_keep_channel(struct send_attempt *at, struct str channel)
+{
+    struct str *kept = at->memory = ARENA_NEW(at->arena, struct str);
+    return *kept = channel;
+}
+
+enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why, enum send_verdict verdict)
 {
     struct buf b = { .limit_bytes = 256 };
-    go_quote(&b, channel);
-    err_wrap(&why->err, "channel %.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
+    if (verdict == SEND_DONE)
+        return verdict;
+    go_quote(&b, *(const struct str *)at->memory);
+    err_wrap(&why->err, "channel %s", arena_str_take(at->arena, &b).p);
     return verdict;
 }
 
@@ -415,10 +466,7 @@ void send_cache_put(struct send_cache *c, struct str key, struct str value, stru
     if (!c)
         return;
     struct cached *e = find(c, key);
-    for (size_t i = 0; !e && i < SEND_CACHE_MAX; i++)
-        if (c->v[i].order == 0)
-            e = &c->v[i];
-    if (!e) {
+    if (!e) { /* a free one, else the oldest */
         e = &c->v[0];
         for (size_t i = 1; i < SEND_CACHE_MAX; i++)
             if (c->v[i].order < e->order)

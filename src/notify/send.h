@@ -5,10 +5,11 @@
 #ifndef TOCSIN_NOTIFY_SEND_H
 #define TOCSIN_NOTIFY_SEND_H
 
-#include "json/writer.h"
+#include "http/json_members.h"
 #include "notify/receiver.h"
 #include "notify/render_data.h"
 #include "yaml/doc.h"
+#include "json/writer.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -32,6 +33,8 @@ void send_render_init(struct send_render *r, struct send_attempt *at, size_t ale
 /* The rendered text, of the first alerts only if all are past a limit of templates; on failure what was written before it. */
 struct str send_text(struct send_render *r, struct str text);
 struct str send_html(struct send_render *r, struct str text);
+/* send_text(); if it is the first that fails, the error begins with its name. */
+struct str send_field(struct send_render *r, struct str text, const char *name_fmt, ...) PRINTF_LIKE(3, 4);
 
 /* The copy-and-decode rule of custom payloads: the tree as JSON with every string rendered, and replaced by what
  * it decodes to as YAML if that is no string. tree NULL: null. Errors: of templates, and values that JSON cannot hold. */
@@ -45,8 +48,10 @@ struct str send_cut_bytes(struct arena *a, struct str s, size_t n);    /* whole 
 /* … behind the first n-1 runes, and a warning that names `what`. n > 3. */
 struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const char *what);
 bool send_is_firing(const struct send_attempt *at);
-/* "prefix + file's content"; false with *why and *verdict set. */
 MUST_CHECK bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out, struct err *err);
+/* Unless *text is there, it is read from the file; false with *why, whose error begins with `prefix`. */
+MUST_CHECK bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim, const char *prefix,
+                            struct send_error *why);
 /* base and path joined by exactly one slash. Either may have a query; both end up behind the path. */
 struct str send_url_join(struct arena *a, struct str base, struct str path);
 /* A value of the notification log's receiver data; empty if absent. */
@@ -55,18 +60,21 @@ void send_data_set(struct send_attempt *at, struct str key, struct str value);
 
 /* ---- Bodies ---- */
 
-struct send_body {
-    struct buf buf;
-    struct json_writer json;
-};
-void send_body_init(struct send_body *b);
-struct str send_body_finish(struct send_body *b, struct arena *a); /* with the newline that Go's encoder writes */
-void send_body_drop(struct send_body *b);
+/* Writers of JSON. Each ends with one of the calls that take what it holds into the arena, or with jw_items(). */
+struct json_writer *send_json(struct send_attempt *at);
+struct str send_json_take(struct send_attempt *at, struct json_writer *w);
+struct json_writer *send_object(struct send_attempt *at); /* of a body, inside of its object */
+/* The text, with the newline that Go's encoder writes. */
+struct str send_object_end(struct send_attempt *at, struct json_writer *w);
+const char *send_quote(struct send_attempt *at, struct str text); /* as a string of JSON */
+
+/* The values of another writer as an array; left out if there are none. */
+void jw_items(struct json_writer *w, struct str key, struct json_writer *items);
 void jw_optional(struct json_writer *w, struct str key, struct str value); /* left out if empty */
 void jw_flag(struct json_writer *w, struct str key, bool value);           /* left out if false */
 
-/* The webhook's JSON members from "receiver" to "externalURL"; incident.io has them too. */
-void send_data_members(struct json_writer *w, const struct send_render *r, const struct notification *n);
+/* The webhook's body, of the alerts that r has; incident.io takes it too. */
+struct str send_data_body(struct send_render *r, const char *version, size_t truncated);
 
 /* ---- Requests ---- */
 
@@ -94,14 +102,15 @@ enum send_reason send_status_reason(int status);
 /* No answer: the transport's error, retried. `what` names the timeout ("webhook"), NULL if the request had none. */
 enum send_verdict send_no_answer(const struct send_response *res, struct send_error *why, const char *what,
                                  int64_t timeout_ns);
-/* 2xx SEND_DONE; 5xx and `retry_code` (0: none) SEND_RETRY; others SEND_FAIL. The error is
+/* No answer as above; 2xx SEND_DONE; 5xx and `retry_code` (0: none) SEND_RETRY; others SEND_FAIL. The error is
  * "unexpected status code N: detail". */
 enum send_verdict send_check_status(const struct send_response *res, int retry_code, struct str detail,
                                     struct send_error *why);
 /* A 2xx whose body (quoted, cut) is not the JSON that the service promises: retried. */
 enum send_verdict send_unreadable_json(struct send_error *why, struct str body, const struct err *err);
-/* Puts `channel "NAME": ` before the error and gives the verdict back. */
-enum send_verdict send_name_channel(struct send_error *why, struct str channel, enum send_verdict verdict);
+/* Of chats: the rendered channel is kept as at->memory, and `channel "NAME": ` put before the error of an answer that failed. */
+struct str send_keep_channel(struct send_attempt *at, struct str channel);
+enum send_verdict send_name_channel(struct send_attempt *at, struct send_error *why, enum send_verdict verdict);
 
 /* ---- Memory between attempts ---- */
 

@@ -16,7 +16,14 @@ struct entry {
     size_t order;
 };
 
-typedef bool write_value(struct send_render *r, const struct yaml_node *n, struct json_writer *w, struct err *err);
+/* `rendered`: its texts are templates. Those of what a text decodes to are not. */
+static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
+                        struct err *err);
+
+static bool is_text(const struct yaml_node *n)
+{
+    return n->kind == YAML_STRING || n->kind == YAML_TIMESTAMP;
+}
 
 static int entry_order(const void *a, const void *b)
 {
@@ -25,23 +32,18 @@ static int entry_order(const void *a, const void *b)
     return order != 0 ? order : x->order < y->order ? -1 : x->order > y->order;
 }
 
-/* Entries with keys that are strings; rendered if `r`. */
-static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered, write_value *value,
-                      struct json_writer *w, struct err *err)
+/* Entries with keys that are strings. */
+static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
+                      struct err *err)
 {
     struct entry *v = arena_alloc_array(r->at->arena, n->n + 1, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < n->n; i++) {
         const struct yaml_node *key = n->pairs[i].key;
-        if (key->kind != YAML_STRING && key->kind != YAML_TIMESTAMP)
-            continue;
-        struct str name = rendered ? send_text(r, key->text) : key->text;
-        if (r->failed) {
-            *err = r->err;
+        if (is_text(key))
+            v[count++] = (struct entry){ rendered ? send_text(r, key->text) : key->text, n->pairs[i].value, i };
+        if (r->failed)
             return false;
-        }
-        v[count] = (struct entry){ name, n->pairs[i].value, i };
-        count++;
     }
     qsort(v, count, sizeof *v, entry_order);
     jw_object(w);
@@ -49,67 +51,11 @@ static bool write_map(struct send_render *r, const struct yaml_node *n, bool ren
         if (i + 1 < count && str_eq(v[i].key, v[i + 1].key))
             continue;
         jw_key(w, v[i].key);
-        if (!value(r, v[i].value, w, err))
+        if (!write_value(r, v[i].value, rendered, w, err))
             return false;
     }
     jw_object_end(w);
     return true;
-}
-
-/* Scalars that are no strings; false in *taken for those that are. */
-static bool write_scalar(const struct yaml_node *n, struct json_writer *w, bool *taken, struct err *err)
-{
-    *taken = true;
-    switch (n->kind) {
-    case YAML_NULL:
-        jw_null(w);
-        return true;
-    case YAML_BOOL:
-        jw_bool(w, n->b);
-        return true;
-    case YAML_INT:
-        if (n->is_u64)
-            jw_u64(w, n->u);
-        else
-            jw_i64(w, n->i);
-        return true;
-    case YAML_FLOAT:
-        return jw_f64_checked(w, n->f, err);
-    case YAML_TIMESTAMP:
-    case YAML_STRING:
-    case YAML_SEQUENCE:
-    case YAML_MAPPING:
-        break;
-    }
-    *taken = false;
-    return true;
-}
-
-/* A decoded value, as it is. */
-static bool write_decoded(struct send_render *r, const struct yaml_node *n, struct json_writer *w, struct err *err)
-{
-    bool taken;
-    if (!write_scalar(n, w, &taken, err))
-        return false;
-    if (taken)
-        return true;
-    if (n->kind == YAML_MAPPING)
-        return write_map(r, n, false, write_decoded, w, err);
-    if (n->kind != YAML_SEQUENCE) {
-        jw_str(w, n->text);
-        return true;
-    }
-    jw_array(w);
-    for (size_t i = 0; i < n->n; i++)
-        if (!write_decoded(r, n->items[i], w, err))
-            return false;
-    jw_array_end(w);
-    return true;
-}
-
-static bool is_text(const struct yaml_node *n)
-{
-    return n->kind == YAML_STRING || n->kind == YAML_TIMESTAMP;
 }
 
 /* Go's maps take no list or map as a key: "[prod]: disk full" does not decode, and stays a text. */
@@ -129,47 +75,60 @@ static bool decodes(const struct yaml_node *n)
 static bool write_rendered(struct send_render *r, struct str text, struct json_writer *w, struct err *err)
 {
     struct str s = send_text(r, text);
-    if (r->failed) {
-        *err = r->err;
+    if (r->failed)
         return false;
-    }
     struct yaml_doc doc = { 0 };
     struct err ignored = { 0 };
     bool ok = true;
     if (!yaml_parse(&doc, s, &ignored) || (doc.root && (is_text(doc.root) || !decodes(doc.root))))
         jw_str(w, s);
-    else if (!doc.root)
-        jw_null(w);
     else
-        ok = write_decoded(r, doc.root, w, err);
+        ok = write_value(r, doc.root, false, w, err);
     yaml_doc_deinit(&doc);
     return ok;
 }
 
-static bool write_tree(struct send_render *r, const struct yaml_node *n, struct json_writer *w, struct err *err)
+static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
+                        struct err *err)
 {
-    bool taken;
-    if (!write_scalar(n, w, &taken, err))
-        return false;
-    if (taken)
-        return true;
-    if (n->kind == YAML_MAPPING)
-        return write_map(r, n, true, write_tree, w, err);
-    if (n->kind != YAML_SEQUENCE)
-        return write_rendered(r, n->text, w, err);
-    jw_array(w);
-    for (size_t i = 0; i < n->n; i++)
-        if (!write_tree(r, n->items[i], w, err))
-            return false;
-    jw_array_end(w);
+    switch (n ? n->kind : YAML_NULL) {
+    case YAML_NULL:
+        jw_null(w);
+        break;
+    case YAML_BOOL:
+        jw_bool(w, n->b);
+        break;
+    case YAML_INT:
+        if (n->is_u64)
+            jw_u64(w, n->u);
+        else
+            jw_i64(w, n->i);
+        break;
+    case YAML_FLOAT:
+        return jw_f64_checked(w, n->f, err);
+    case YAML_TIMESTAMP:
+    case YAML_STRING:
+        if (rendered)
+            return write_rendered(r, n->text, w, err);
+        jw_str(w, n->text);
+        break;
+    case YAML_SEQUENCE:
+        jw_array(w);
+        for (size_t i = 0; i < n->n; i++)
+            if (!write_value(r, n->items[i], rendered, w, err))
+                return false;
+        jw_array_end(w);
+        break;
+    case YAML_MAPPING:
+        return write_map(r, n, rendered, w, err);
+    }
     return true;
 }
 
 bool send_tree_json(struct send_render *r, const struct yaml_node *tree, struct json_writer *w, struct err *err)
 {
-    if (!tree) {
-        jw_null(w);
-        return true;
-    }
-    return write_tree(r, tree, w, err);
+    bool ok = write_value(r, tree, true, w, err);
+    if (!ok && r->failed)
+        *err = r->err;
+    return ok;
 }

@@ -42,14 +42,6 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 #define COLOR_RED   0x992D22
 #define COLOR_GREEN 0x2ECC71
-#define COLOR_GREY  0x95A5A6
-
-static int64_t color(struct str status)
-{
-    if (str_eq(status, STR("firing")))
-        return COLOR_RED;
-    return str_eq(status, STR("resolved")) ? COLOR_GREEN : COLOR_GREY;
-}
 
 static bool is_url(struct send_attempt *at, struct str s)
 {
@@ -64,13 +56,10 @@ static bool is_url(struct send_attempt *at, struct str s)
 static struct str build_body(struct send_attempt *at, struct send_render *r)
 {
     const struct discord_config *c = at->config;
-    struct send_body b;
-    struct json_writer *w = &b.json;
     struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
     struct str description = send_cut_runes(at, send_text(r, c->message), DESCRIPTION_RUNES_MAX, "message");
     struct str content = send_cut_runes(at, send_text(r, c->content), CONTENT_RUNES_MAX, "message");
-    send_body_init(&b);
-    jw_object(w);
+    struct json_writer *w = send_object(at);
     jw_kv(w, STR("content"), content);
     jw_key(w, STR("embeds"));
     jw_array(w);
@@ -78,14 +67,13 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     jw_kv(w, STR("title"), title);
     jw_kv(w, STR("description"), description);
     jw_key(w, STR("color"));
-    jw_i64(w, color(r->data.status));
+    jw_i64(w, send_is_firing(at) ? COLOR_RED : COLOR_GREEN);
     jw_object_end(w);
     jw_array_end(w);
     jw_optional(w, STR("username"), c->username);
     if (c->avatar_url.n > 0 && is_url(at, c->avatar_url))
         jw_kv(w, STR("avatar_url"), c->avatar_url);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    return send_object_end(at, w);
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,

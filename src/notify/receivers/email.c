@@ -35,9 +35,6 @@ struct email_config {
     struct email_threading threading;
 };
 
-/* Headers that every message has: From, To and Subject, where they are not configured. For receivers in use. */
-void email_config_fill_headers(struct email_config *c, struct arena *a);
-
 #define HTML_DEFAULT    "{{ template \"email.default.html\" . }}"
 #define SUBJECT_DEFAULT "{{ template \"email.default.subject\" . }}"
 
@@ -185,15 +182,13 @@ static bool failed(const struct send_render *r, struct err *err, const char *wha
     return r->failed;
 }
 
-static bool write_headers(struct send_render *r, const struct email_config *c, struct buf *out, struct err *err)
+static void write_headers(struct send_render *r, const struct email_config *c, struct buf *out)
 {
     for (size_t i = 0; i < c->headers.n; i++) {
-        struct str name = c->headers.v[i].key, value = send_text(r, c->headers.v[i].value);
-        if (r->failed)
-            return err_set(err, ERR_INVALID, "execute \"%.*s\" header template: %s", STR_ARG(name), r->err.text);
-        email_write_header(out, name, value);
+        struct str name = c->headers.v[i].key;
+        email_write_header(out, name,
+                           send_field(r, c->headers.v[i].value, "execute \"%.*s\" header template", STR_ARG(name)));
     }
-    return true;
 }
 
 /* 32 bytes that no other message has. */
@@ -270,13 +265,13 @@ static bool build_message(struct send_attempt *at, const struct email_config *c,
     unique(at, "boundary", random);
     hex_encode(str_of((const char *)random, BOUNDARY_CHARS / 2), &hex);
     struct str boundary = arena_str_take(at->arena, &hex);
-    bool ok = write_headers(r, c, &b, err);
+    write_headers(r, c, &b);
+    bool ok = !r->failed || err_set(err, ERR_INVALID, "%s", r->err.text);
     if (ok) {
         write_own_headers(at, c, boundary, &b);
         email_write_multipart(&b, boundary, parts, render_parts(at, c, r, parts));
-        *out = arena_str(at->arena, buf_view(&b));
     }
-    buf_deinit(&b);
+    *out = arena_str_take(at->arena, &b);
     return ok;
 }
 

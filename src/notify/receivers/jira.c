@@ -11,7 +11,6 @@
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
-#include <stdlib.h>
 
 /* ---- Configuration; (t): a template ---- */
 
@@ -109,12 +108,13 @@ enum { STATE_START, STATE_SEARCH, STATE_CREATE, STATE_UPDATE, STATE_TRANSITIONS,
 
 struct issue {
     struct str key, category; /* of its status; empty: unknown */
+    size_t found; /* by the search */
 };
 struct memory {
     struct send_render render;
     struct issue issue;
     struct str project;
-    struct str transition; /* to be looked for */
+    struct str transition, transition_id; /* to be looked for; found */
 };
 
 /* ---- requests ---- */
@@ -185,203 +185,76 @@ static enum send_verdict start(struct send_attempt *at, const struct jira_config
 {
     struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
     struct buf jql = { 0 };
-    struct send_body b;
     send_render_init(&m->render, at, 0);
     m->project = send_text(&m->render, c->project);
     if (m->render.failed)
         return send_template_failed(why, &m->render, "failed to look up existing issues: invalid project template or value: ");
     write_jql(at, c, m->project, &jql);
-    send_body_init(&b);
-    jw_object(&b.json);
-    jw_key(&b.json, STR("fields"));
-    jw_array(&b.json);
-    jw_str(&b.json, STR("status"));
-    jw_array_end(&b.json);
-    jw_kv(&b.json, STR("jql"), buf_view(&jql));
-    jw_key(&b.json, STR("maxResults"));
-    jw_i64(&b.json, 2);
-    jw_object_end(&b.json);
-    buf_deinit(&jql);
-    return request(at, next, STATE_SEARCH, "POST", is_cloud(at, c) ? STR("search/jql") : STR("search"),
-                   send_body_finish(&b, at->arena));
+    struct str body = arena_printf(at->arena, "{\"fields\":[\"status\"],\"jql\":%s,\"maxResults\":2}\n",
+                                   send_quote(at, arena_str_take(at->arena, &jql)));
+    return request(at, next, STATE_SEARCH, "POST", is_cloud(at, c) ? STR("search/jql") : STR("search"), body);
 }
 
 /* ---- reading answers ---- */
 
-static bool read_category(struct json_reader *r, struct str *category)
+/* Of those that a search has found, the first counts. */
+static bool read_issue(struct json_reader *r, void *into)
 {
-    struct str key;
-    bool ok = jr_object(r);
-    while (ok && jr_member(r, &key)) {
-        if (str_eq_nocase(key, STR("key")))
-            ok = jr_str(r, category);
-        else
-            ok = jr_skip(r);
-    }
+    struct issue *issue = into;
+    const struct json_member category[] = { { "key", .text = &issue->category }, { 0 } };
+    const struct json_member status[] = { { "statusCategory", .inner = category, .how = MEMBERS_OR_NULL }, { 0 } };
+    const struct json_member of_fields[] = { { "status", .inner = status, .how = MEMBERS_LENIENT }, { 0 } };
+    const struct json_member members[] = { { "key", .text = &issue->key },
+                                           { "fields", .inner = of_fields, .how = MEMBERS_LENIENT },
+                                           { 0 } };
+    return issue->found++ ? jr_skip(r) : members_read(r, members, MEMBERS_ANY_CASE);
+}
+
+static bool read_transition(struct json_reader *r, void *into)
+{
+    struct memory *m = into;
+    struct str id = STR_EMPTY, name = STR_EMPTY;
+    const struct json_member members[] = { { "id", .text = &id }, { "name", .text = &name }, { 0 } };
+    bool ok = members_read(r, members, MEMBERS_ANY_CASE);
+    if (m->transition_id.n == 0 && str_eq(name, m->transition))
+        m->transition_id = id;
     return ok;
-}
-
-/* Walks one object and reads the member `name` with `read`, skipping the others; null is skipped too. */
-static bool read_inside(struct json_reader *r, struct str name, bool (*read)(struct json_reader *r, struct str *out),
-                        struct str *out)
-{
-    struct str key;
-    if (jr_peek(r) != JR_OBJECT)
-        return jr_skip(r);
-    bool ok = jr_object(r);
-    while (ok && jr_member(r, &key))
-        ok = str_eq_nocase(key, name) && jr_peek(r) != JR_NULL ? read(r, out) : jr_skip(r);
-    return ok;
-}
-
-static bool read_status(struct json_reader *r, struct str *category)
-{
-    return read_inside(r, STR("statusCategory"), read_category, category);
-}
-
-static bool read_issue(struct json_reader *r, struct issue *out)
-{
-    struct str key;
-    bool ok = jr_object(r);
-    while (ok && jr_member(r, &key)) {
-        if (str_eq_nocase(key, STR("key")))
-            ok = jr_str(r, &out->key);
-        else if (str_eq_nocase(key, STR("fields")))
-            ok = read_inside(r, STR("status"), read_status, &out->category);
-        else
-            ok = jr_skip(r);
-    }
-    return ok;
-}
-
-/* The first issue of a search's answer; an empty key if there is none. */
-static bool read_search(struct send_attempt *at, struct str body, struct issue *out, struct err *err)
-{
-    struct json_reader r;
-    struct str key;
-    bool first = true;
-    json_reader_init(&r, body, at->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        if (!str_eq_nocase(key, STR("issues")) || jr_peek(&r) != JR_ARRAY) {
-            ok = jr_skip(&r);
-            continue;
-        }
-        ok = jr_array(&r);
-        while (ok && jr_element(&r)) {
-            ok = first ? read_issue(&r, out) : jr_skip(&r);
-            first = false;
-        }
-    }
-    return jr_finish(&r, err);
-}
-
-struct transition {
-    struct str id, name;
-};
-
-static bool read_transition(struct json_reader *r, struct transition *t)
-{
-    struct str key;
-    bool ok = jr_object(r);
-    while (ok && jr_member(r, &key)) {
-        if (str_eq_nocase(key, STR("id")))
-            ok = jr_str(r, &t->id);
-        else if (str_eq_nocase(key, STR("name")))
-            ok = jr_str(r, &t->name);
-        else
-            ok = jr_skip(r);
-    }
-    return ok;
-}
-
-/* The id of the transition by name; empty if there is none. */
-static bool find_transition(struct send_attempt *at, struct str body, struct str name, struct str *id, struct err *err)
-{
-    struct json_reader r;
-    struct str key;
-    json_reader_init(&r, body, at->arena);
-    bool ok = jr_object(&r);
-    *id = STR_EMPTY;
-    while (ok && jr_member(&r, &key)) {
-        if (!str_eq_nocase(key, STR("transitions")) || jr_peek(&r) != JR_ARRAY) {
-            ok = jr_skip(&r);
-            continue;
-        }
-        ok = jr_array(&r);
-        while (ok && jr_element(&r)) {
-            struct transition t = { 0 };
-            ok = read_transition(&r, &t);
-            if (ok && id->n == 0 && str_eq(t.name, name))
-                *id = t.id;
-        }
-    }
-    return jr_finish(&r, err);
 }
 
 /* ---- the issue ---- */
 
-struct member { /* of "fields": a name and its JSON */
-    struct str name, json;
-};
-struct members {
-    struct member *v;
+struct members { /* of "fields": names and their JSON */
+    struct str_pair *v;
     size_t n;
 };
 
 static void put(struct members *m, struct str name, struct str json)
 {
-    for (size_t i = 0; i < m->n; i++)
-        if (str_eq(m->v[i].name, name)) {
-            m->v[i].json = json;
-            return;
-        }
-    m->v[m->n++] = (struct member){ name, json };
-}
-
-static struct str raw(struct send_attempt *at, struct send_body *b)
-{
-    struct str s = arena_str(at->arena, buf_view(&b->buf));
-    send_body_drop(b);
-    return s;
-}
-
-static struct str json_text(struct send_attempt *at, struct str s)
-{
-    struct send_body b;
-    send_body_init(&b);
-    jw_str(&b.json, s);
-    return raw(at, &b);
+    size_t i = 0;
+    while (i < m->n && !str_eq(m->v[i].key, name))
+        i++;
+    m->v[i] = (struct str_pair){ name, json };
+    m->n += i == m->n;
 }
 
 static struct str json_named(struct send_attempt *at, const char *key, struct str s)
 {
-    struct send_body b;
-    send_body_init(&b);
-    jw_object(&b.json);
-    jw_kv(&b.json, str_c(key), s);
-    jw_object_end(&b.json);
-    return raw(at, &b);
+    return arena_printf(at->arena, "{\"%s\":%s}", key, send_quote(at, s));
 }
 
-static struct str json_labels(struct send_attempt *at, const struct jira_config *c, struct send_render *r, size_t *failed)
+static struct str json_labels(struct send_attempt *at, const struct jira_config *c, struct send_render *r)
 {
     struct str *v = arena_alloc_array(at->arena, c->labels.n + 1, sizeof *v);
-    size_t n = 0;
-    for (size_t i = 0; i < c->labels.n; i++) {
-        v[n++] = send_text(r, c->labels.v[i]);
-        if (r->failed && *failed == SIZE_MAX)
-            *failed = i;
-    }
-    v[n++] = alert_label(at);
-    str_sort(v, n);
-    struct send_body b;
-    send_body_init(&b);
-    jw_array(&b.json);
-    for (size_t i = 0; i < n; i++)
-        jw_str(&b.json, v[i]);
-    jw_array_end(&b.json);
-    return raw(at, &b);
+    for (size_t i = 0; i < c->labels.n; i++)
+        v[i] = send_field(r, c->labels.v[i], "labels[%zu] template", i);
+    v[c->labels.n] = alert_label(at);
+    str_sort(v, c->labels.n + 1);
+    struct json_writer *w = send_json(at);
+    jw_array(w);
+    for (size_t i = 0; i <= c->labels.n; i++)
+        jw_str(w, v[i]);
+    jw_array_end(w);
+    return send_json_take(at, w);
 }
 
 /* JSON without the white space between its tokens; false if it is none. */
@@ -413,122 +286,71 @@ static bool compact(struct send_attempt *at, struct str s, struct str *out)
 }
 
 /* Version 3 of the API wants a document instead of a text. */
-static bool put_description(struct send_attempt *at, const struct jira_config *c, struct send_render *r,
-                            struct members *m, struct send_error *why)
+static void put_description(struct send_attempt *at, const struct jira_config *c, struct send_render *r,
+                            struct members *m)
 {
-    struct str text = send_cut_runes(at, send_text(r, c->description.template), DESCRIPTION_RUNES_MAX, "description");
-    if (r->failed) {
-        send_template_failed(why, r, "description template: ");
-        return false;
-    }
-    struct str api = str_sub(c->api_url, 0, str_find_byte(c->api_url, '?')), json;
+    struct str text = send_field(r, c->description.template, "description template"), json;
+    struct str api = str_sub(c->api_url, 0, str_find_byte(c->api_url, '?'));
+    text = send_cut_runes(at, text, DESCRIPTION_RUNES_MAX, "description");
     while (api.n > 0 && api.p[api.n - 1] == '/')
         api.n--;
-    if (!str_ends(api, STR("/3"))) {
-        if (text.n > 0)
-            put(m, STR("description"), json_text(at, text));
-        return true;
-    }
-    text = str_trim(text);
-    if (text.n == 0)
-        return true;
-    if (!compact(at, text, &json)) {
-        send_fail(why, SEND_REASON_OTHER, "description template: invalid JSON for API v3");
-        return false;
-    }
-    put(m, STR("description"), json);
-    return true;
-}
-
-/* {"name": text}. Of an empty one the key is left out, and unless `needed` the whole member. */
-static bool put_named(struct send_attempt *at, struct send_render *r, struct members *m, struct str member, bool needed,
-                      struct str text, const char *prefix, struct send_error *why)
-{
-    struct str s = send_text(r, text);
-    if (r->failed) {
-        send_template_failed(why, r, prefix);
-        return false;
-    }
-    if (s.n > 0 || needed)
-        put(m, member, s.n > 0 ? json_named(at, "name", s) : STR("{}"));
-    return true;
+    bool v3 = str_ends(api, STR("/3"));
+    if (r->failed || (v3 ? str_trim(text) : text).n == 0)
+        return;
+    if (!v3)
+        put(m, STR("description"), str_c(send_quote(at, text)));
+    else if (compact(at, str_trim(text), &json))
+        put(m, STR("description"), json);
+    else
+        r->failed = !err_set(&r->err, ERR_INVALID, "description template: invalid JSON for API v3");
 }
 
 /* Configured fields: last, over the standard ones; their names are no templates. */
-static bool put_fields(struct send_attempt *at, const struct jira_config *c, struct send_render *r, struct members *m,
-                       struct send_error *why)
+static void put_fields(struct send_attempt *at, const struct jira_config *c, struct send_render *r, struct members *m)
 {
-    for (size_t i = 0; c->fields && c->fields->kind == YAML_MAPPING && i < c->fields->n; i++) {
-        struct send_body b;
+    for (size_t i = 0; !r->failed && c->fields && c->fields->kind == YAML_MAPPING && i < c->fields->n; i++) {
         struct err err = { 0 };
         const struct yaml_node *key = c->fields->pairs[i].key;
         if (key->kind == YAML_NULL || key->kind == YAML_SEQUENCE || key->kind == YAML_MAPPING)
             continue; /* other scalars are names as they are written: 10001 */
-        send_body_init(&b);
-        if (!send_tree_json(r, c->fields->pairs[i].value, &b.json, &err)) {
-            send_body_drop(&b);
-            send_fail(why, SEND_REASON_OTHER, "fields template: %s", err.text);
-            return false;
-        }
-        put(m, key->text, raw(at, &b));
+        struct json_writer *w = send_json(at);
+        if (!send_tree_json(r, c->fields->pairs[i].value, w, &err))
+            r->failed = !err_set(&r->err, ERR_INVALID, "fields template: %s", err.text);
+        put(m, key->text, send_json_take(at, w));
     }
-    return true;
 }
 
-static bool build_members(struct send_attempt *at, const struct jira_config *c, bool update, struct members *m,
-                          struct send_error *why)
+/* What fails is left in the render. */
+static struct str build_issue(struct send_attempt *at, const struct jira_config *c, bool update)
 {
     struct memory *mem = at->memory;
     struct send_render *r = &mem->render;
-    size_t failed = SIZE_MAX;
+    struct members m = { arena_alloc_array(at->arena, 8 + (c->fields ? c->fields->n : 0), sizeof *m.v), 0 };
     if (!update || c->summary.enable_update != TRISTATE_FALSE) {
-        struct str summary = send_cut_runes(at, send_text(r, c->summary.template), SUMMARY_RUNES_MAX, "summary");
-        if (r->failed) {
-            send_template_failed(why, r, "summary template: ");
-            return false;
-        }
-        put(m, STR("summary"), json_text(at, summary));
+        struct str summary = send_field(r, c->summary.template, "summary template");
+        put(&m, STR("summary"), str_c(send_quote(at, send_cut_runes(at, summary, SUMMARY_RUNES_MAX, "summary"))));
     }
-    put(m, STR("project"), json_named(at, "key", mem->project));
-    if (!put_named(at, r, m, STR("issuetype"), true, c->issue_type, "issue_type template: ", why))
-        return false;
-    if ((!update || c->description.enable_update != TRISTATE_FALSE) && !put_description(at, c, r, m, why))
-        return false;
-    put(m, STR("labels"), json_labels(at, c, r, &failed));
-    if (r->failed) {
-        send_fail(why, SEND_REASON_OTHER, "labels[%zu] template: %s", failed, r->err.text);
-        return false;
-    }
-    return put_named(at, r, m, STR("priority"), false, c->priority, "priority template: ", why) &&
-           put_fields(at, c, r, m, why);
-}
+    put(&m, STR("project"), json_named(at, "key", mem->project));
+    struct str type = send_field(r, c->issue_type, "issue_type template");
+    put(&m, STR("issuetype"), type.n > 0 ? json_named(at, "name", type) : STR("{}"));
+    if (!update || c->description.enable_update != TRISTATE_FALSE)
+        put_description(at, c, r, &m);
+    put(&m, STR("labels"), json_labels(at, c, r));
+    struct str priority = send_field(r, c->priority, "priority template");
+    if (priority.n > 0)
+        put(&m, STR("priority"), json_named(at, "name", priority));
+    put_fields(at, c, r, &m);
 
-static int member_order(const void *a, const void *b)
-{
-    return str_cmp(((const struct member *)a)->name, ((const struct member *)b)->name);
-}
-
-static bool build_issue(struct send_attempt *at, const struct jira_config *c, bool update, struct str *body,
-                        struct send_error *why)
-{
-    struct members m = { 0 };
-    struct send_body b;
-    m.v = arena_alloc_array(at->arena, 8 + (c->fields ? c->fields->n : 0), sizeof *m.v);
-    if (!build_members(at, c, update, &m, why))
-        return false;
-    qsort(m.v, m.n, sizeof *m.v, member_order);
-    send_body_init(&b);
-    jw_object(&b.json);
-    jw_key(&b.json, STR("fields"));
-    jw_object(&b.json);
+    str_map_sort(m.v, m.n);
+    struct json_writer *w = send_object(at);
+    jw_key(w, STR("fields"));
+    jw_object(w);
     for (size_t i = 0; i < m.n; i++) {
-        jw_key(&b.json, m.v[i].name);
-        jw_raw(&b.json, m.v[i].json);
+        jw_key(w, m.v[i].key);
+        jw_raw(w, m.v[i].value);
     }
-    jw_object_end(&b.json);
-    jw_object_end(&b.json);
-    *body = send_body_finish(&b, at->arena);
-    return true;
+    jw_object_end(w);
+    return send_object_end(at, w);
 }
 
 /* ---- steps ---- */
@@ -538,14 +360,15 @@ static enum send_verdict searched(struct send_attempt *at, const struct jira_con
 {
     struct memory *m = at->memory;
     struct err err = { 0 };
-    struct str body;
-    if (!read_search(at, res->body, &m->issue, &err))
+    const struct json_member members[] = { { "issues", .each = read_issue, .into = &m->issue }, { 0 } };
+    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to look up existing issues: %s", err.text);
     bool found = m->issue.key.n > 0;
     if (!found && !send_is_firing(at))
         return SEND_DONE;
-    if (!build_issue(at, c, found, &body, why))
-        return SEND_FAIL;
+    struct str body = build_issue(at, c, found);
+    if (m->render.failed)
+        return send_template_failed(why, &m->render, "");
     if (!found)
         return request(at, next, STATE_CREATE, "POST", STR("issue"), body);
     return request(at, next, STATE_UPDATE, "PUT", issue_path(at, ""), body);
@@ -564,23 +387,16 @@ static struct str wanted_transition(struct send_attempt *at, const struct jira_c
 static enum send_verdict listed(struct send_attempt *at, const struct send_response *res, struct send_request *next,
                                 struct send_error *why)
 {
-    const struct memory *m = at->memory;
+    struct memory *m = at->memory;
     struct err err = { 0 };
-    struct str id;
-    struct send_body b;
-    if (!find_transition(at, res->body, m->transition, &id, &err))
+    const struct json_member members[] = { { "transitions", .each = read_transition, .into = m }, { 0 } };
+    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE | MEMBERS_LENIENT, &err))
         return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
-    if (id.n == 0)
+    if (m->transition_id.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "can't find transition %.*s for issue %.*s", STR_ARG(m->transition),
                          STR_ARG(m->issue.key));
-    send_body_init(&b);
-    jw_object(&b.json);
-    jw_key(&b.json, STR("transition"));
-    jw_object(&b.json);
-    jw_kv(&b.json, STR("id"), id);
-    jw_object_end(&b.json);
-    jw_object_end(&b.json);
-    return request(at, next, STATE_MOVE, "POST", issue_path(at, "/transitions"), send_body_finish(&b, at->arena));
+    struct str body = arena_printf(at->arena, "{\"transition\":%s}\n", json_named(at, "id", m->transition_id).p);
+    return request(at, next, STATE_MOVE, "POST", issue_path(at, "/transitions"), body);
 }
 
 /* What failed, before the reason. */
@@ -602,15 +418,10 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct memory *m = at->memory;
     if (!res)
         return start(at, c, next, why);
-    if (!res->arrived) {
-        (void)send_no_answer(res, why, NULL, 0);
-        explain(at, why);
-        return SEND_FAIL;
-    }
     enum send_verdict verdict = send_check_status(res, 429, res->body, why);
     if (verdict != SEND_DONE) {
         explain(at, why);
-        return verdict;
+        return res->arrived ? verdict : SEND_FAIL;
     }
     if (at->state == STATE_SEARCH)
         return searched(at, c, res, next, why);

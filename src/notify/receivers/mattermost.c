@@ -141,16 +141,9 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define TEXT_RUNES_MAX 16383
 
-struct memory {
-    struct str channel; /* as sent */
-};
-
-static void write_fields(struct json_writer *w, const struct mattermost_attachment *a, struct send_render *r)
+static void write_fields(struct json_writer *into, const struct mattermost_attachment *a, struct send_render *r)
 {
-    if (a->fields_count == 0)
-        return;
-    jw_key(w, STR("fields"));
-    jw_array(w);
+    struct json_writer *w = send_json(r->at);
     for (size_t i = 0; i < a->fields_count; i++) {
         const struct mattermost_field *f = &a->fields[i];
         jw_object(w);
@@ -162,7 +155,7 @@ static void write_fields(struct json_writer *w, const struct mattermost_attachme
         }
         jw_object_end(w);
     }
-    jw_array_end(w);
+    jw_items(into, STR("fields"), w);
 }
 
 static void write_attachment(struct json_writer *w, const struct mattermost_attachment *a, struct str text,
@@ -197,18 +190,10 @@ static void write_attachments(struct json_writer *w, const struct mattermost_con
     jw_array_end(w);
 }
 
-static struct str lower(struct arena *a, struct str s)
-{
-    struct buf b = { 0 };
-    for (size_t i = 0; i < s.n; i++)
-        buf_byte(&b, ascii_lower(s.p[i]));
-    return arena_str_take(a, &b);
-}
-
 /* Only urgent messages may persist, standard ones need no acknowledgement. */
 static void write_priority(struct json_writer *w, const struct mattermost_priority *p, struct send_render *r)
 {
-    struct str text = lower(r->at->arena, send_text(r, p->priority));
+    struct str text = arena_lower(r->at->arena, send_text(r, p->priority));
     bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
     if (!urgent && !important)
         text = STR("standard");
@@ -220,17 +205,14 @@ static void write_priority(struct json_writer *w, const struct mattermost_priori
     jw_object_end(w);
 }
 
-static struct str build_body(struct send_attempt *at, const struct mattermost_config *c, struct send_render *r,
-                             struct memory *m)
+static struct str build_body(struct send_attempt *at, struct send_render *r)
 {
-    struct send_body b;
-    struct json_writer *w = &b.json;
-    send_body_init(&b);
-    m->channel = send_text(r, c->channel);
-    jw_object(w);
+    const struct mattermost_config *c = at->config;
+    struct json_writer *w = send_object(at);
+    struct str channel = send_keep_channel(at, send_text(r, c->channel));
     if (c->attachments_count > 0)
         jw_optional(w, STR("text"), send_cut_runes(at, send_text(r, c->text), TEXT_RUNES_MAX, "text"));
-    jw_optional(w, STR("channel"), m->channel);
+    jw_optional(w, STR("channel"), channel);
     jw_optional(w, STR("username"), send_text(r, c->username));
     jw_optional(w, STR("icon_url"), send_text(r, c->icon_url));
     jw_optional(w, STR("icon_emoji"), send_text(r, c->icon_emoji));
@@ -244,40 +226,18 @@ static struct str build_body(struct send_attempt *at, const struct mattermost_co
     }
     if (c->priority && c->priority->priority.n > 0)
         write_priority(w, c->priority, r);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
-}
-
-static enum send_verdict judge(struct send_attempt *at, const struct send_response *res, struct send_error *why)
-{
-    const struct memory *m = at->memory;
-    enum send_verdict verdict = send_check_status(res, 0, res->body, why);
-    return verdict == SEND_DONE ? verdict : send_name_channel(why, m->channel, verdict);
+    return send_object_end(at, w);
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
                               struct send_error *why)
 {
     const struct mattermost_config *c = at->config;
-    struct err err = { 0 };
-    if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
-    if (res)
-        return judge(at, res, why);
-    struct send_render r;
-    struct str url = c->webhook_url;
-    send_render_init(&r, at, 0);
-    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
-    struct str body = build_body(at, c, &r, m);
-    if (r.failed)
-        return send_template_failed(why, &r, "");
-    if (url.n == 0 && c->webhook_url_file.n > 0 && !send_read_file(at, c->webhook_url_file, true, &url, &err))
-        return send_fail(why, SEND_REASON_OTHER, "read webhook_url_file: %s", err.text);
-    if (url.n == 0)
+    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
+    enum send_verdict verdict = send_hook_step(at, res, next, why, &hook);
+    if (verdict == SEND_REQUEST && next->url.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "webhook url missing");
-    send_post_json(at, next, url, body);
-    next->secret_url = true;
-    return SEND_REQUEST;
+    return res && res->arrived ? send_name_channel(at, why, verdict) : verdict;
 }
 
 const struct receiver_row mattermost_row = {

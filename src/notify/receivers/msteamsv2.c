@@ -43,74 +43,22 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 /* ---- Sending ---- */
 
-static struct str color(struct str status)
-{
-    if (str_eq(status, STR("firing")))
-        return STR("Attention");
-    return str_eq(status, STR("resolved")) ? STR("Good") : STR("Warning");
-}
-
-static void title_block(struct json_writer *w, struct str title, struct str status)
-{
-    jw_object(w);
-    jw_kv(w, STR("type"), STR("TextBlock"));
-    jw_kv(w, STR("text"), title);
-    jw_kv(w, STR("weight"), STR("Bolder"));
-    jw_kv(w, STR("size"), STR("Medium"));
-    jw_flag(w, STR("wrap"), true);
-    jw_kv(w, STR("style"), STR("heading"));
-    jw_kv(w, STR("color"), color(status));
-    jw_object_end(w);
-}
-
-static void text_block(struct json_writer *w, struct str text)
-{
-    jw_object(w);
-    jw_kv(w, STR("type"), STR("TextBlock"));
-    jw_kv(w, STR("text"), text);
-    jw_flag(w, STR("wrap"), true);
-    jw_object_end(w);
-}
-
-static void card(struct json_writer *w, struct str title, struct str text, struct str status)
-{
-    jw_object(w);
-    jw_kv(w, STR("$schema"), STR("http://adaptivecards.io/schemas/adaptive-card.json"));
-    jw_kv(w, STR("type"), STR("AdaptiveCard"));
-    jw_kv(w, STR("version"), STR("1.2"));
-    jw_key(w, STR("body"));
-    jw_array(w);
-    title_block(w, title, status);
-    text_block(w, text);
-    jw_array_end(w);
-    jw_key(w, STR("msteams"));
-    jw_object(w);
-    jw_kv(w, STR("width"), STR("full"));
-    jw_object_end(w);
-    jw_object_end(w);
-}
+/* Of a title, its colour, and a text. */
+#define CARD                                                                                                           \
+    "{\"type\":\"message\",\"attachments\":[{\"contentType\":\"application/vnd.microsoft.card.adaptive\","             \
+    "\"contentUrl\":null,\"content\":{\"$schema\":\"http://adaptivecards.io/schemas/adaptive-card.json\","             \
+    "\"type\":\"AdaptiveCard\",\"version\":\"1.2\",\"body\":["                                                         \
+    "{\"type\":\"TextBlock\",\"text\":%s,\"weight\":\"Bolder\",\"size\":\"Medium\",\"wrap\":true,"                     \
+    "\"style\":\"heading\",\"color\":\"%s\"},"                                                                         \
+    "{\"type\":\"TextBlock\",\"text\":%s,\"wrap\":true}],"                                                             \
+    "\"msteams\":{\"width\":\"full\"}}}]}\n"
 
 static struct str build_body(struct send_attempt *at, struct send_render *r)
 {
     const struct msteamsv2_config *c = at->config;
-    struct send_body b;
-    struct json_writer *w = &b.json;
     struct str title = send_text(r, c->title), text = send_text(r, c->text);
-    send_body_init(&b);
-    jw_object(w);
-    jw_kv(w, STR("type"), STR("message"));
-    jw_key(w, STR("attachments"));
-    jw_array(w);
-    jw_object(w);
-    jw_kv(w, STR("contentType"), STR("application/vnd.microsoft.card.adaptive"));
-    jw_key(w, STR("contentUrl"));
-    jw_null(w);
-    jw_key(w, STR("content"));
-    card(w, title, text, r->data.status);
-    jw_object_end(w);
-    jw_array_end(w);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    return arena_printf(at->arena, CARD, send_quote(at, title), send_is_firing(at) ? "Attention" : "Good",
+                        send_quote(at, text));
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,

@@ -141,10 +141,10 @@ static void add(struct memory *m, const char *method, struct str url, struct str
 static void write_details(struct json_writer *w, const struct opsgenie_config *c, struct send_render *r)
 {
     struct labels common = r->data.common_labels;
-    size_t n = common.n + c->details.n, i = 0, k = 0;
+    size_t i = 0, k = 0;
     jw_key(w, STR("details"));
     jw_object(w);
-    while (n > 0 && (i < common.n || k < c->details.n)) {
+    while (i < common.n || k < c->details.n) {
         int order = i == common.n ? 1 : k == c->details.n ? -1 : str_cmp(common.v[i].name, c->details.v[k].key);
         if (order < 0) {
             jw_kv(w, common.v[i].name, common.v[i].value);
@@ -168,28 +168,6 @@ static void write_responder(struct json_writer *w, const struct opsgenie_respond
     jw_object_end(w);
 }
 
-struct list { /* a member that is left out while it is empty */
-    struct json_writer *w;
-    struct str key;
-    bool open;
-};
-
-static struct json_writer *list_item(struct list *l)
-{
-    if (!l->open) {
-        jw_key(l->w, l->key);
-        jw_array(l->w);
-        l->open = true;
-    }
-    return l->w;
-}
-
-static void list_end(struct list *l)
-{
-    if (l->open)
-        jw_array_end(l->w);
-}
-
 /* Trimmed as a whole, split at commas, empty parts dropped. */
 static bool next_part(struct str *rest, struct str *part)
 {
@@ -201,7 +179,7 @@ static bool next_part(struct str *rest, struct str *part)
 
 static void write_responders(struct json_writer *w, const struct opsgenie_config *c, struct send_render *r)
 {
-    struct list l = { w, STR("responders"), false };
+    struct json_writer *items = send_json(r->at);
     for (size_t i = 0; i < c->responders_count; i++) {
         const struct opsgenie_responder *p = &c->responders[i];
         struct opsgenie_responder out = { send_text(r, p->id), send_text(r, p->name), send_text(r, p->username),
@@ -209,58 +187,48 @@ static void write_responders(struct json_writer *w, const struct opsgenie_config
         if (out.id.n == 0 && out.name.n == 0 && out.username.n == 0)
             continue;
         if (!str_eq(out.type, STR("teams"))) {
-            write_responder(list_item(&l), &out);
+            write_responder(items, &out);
             continue;
         }
         struct str rest = str_trim(out.name), name;
         while (next_part(&rest, &name))
-            write_responder(list_item(&l), &(struct opsgenie_responder){ .name = name, .type = STR("team") });
+            write_responder(items, &(struct opsgenie_responder){ .name = name, .type = STR("team") });
     }
-    list_end(&l);
+    jw_items(w, STR("responders"), items);
 }
 
-static void write_parts(struct json_writer *w, const char *key, struct str text)
+static void write_parts(struct json_writer *w, const char *key, struct send_render *r, struct str text)
 {
-    struct list l = { w, str_c(key), false };
-    struct str rest = str_trim(text), part;
+    struct json_writer *items = send_json(r->at);
+    struct str rest = str_trim(send_text(r, text)), part;
     while (next_part(&rest, &part))
-        jw_str(list_item(&l), part);
-    list_end(&l);
+        jw_str(items, part);
+    jw_items(w, str_c(key), items);
 }
 
 static struct str create_body(struct send_attempt *at, const struct opsgenie_config *c, struct send_render *r,
                               struct str alias, struct str message, struct str description)
 {
-    struct send_body b;
-    struct json_writer *w = &b.json;
-    send_body_init(&b);
-    jw_object(w);
+    struct json_writer *w = send_object(at);
     jw_kv(w, STR("alias"), alias);
     jw_kv(w, STR("message"), message);
     jw_optional(w, STR("description"), description);
     write_details(w, c, r);
     jw_kv(w, STR("source"), send_text(r, c->source));
     write_responders(w, c, r);
-    write_parts(w, "tags", send_text(r, c->tags));
+    write_parts(w, "tags", r, c->tags);
     jw_optional(w, STR("note"), send_text(r, c->note));
     jw_optional(w, STR("priority"), send_text(r, c->priority));
     jw_optional(w, STR("entity"), send_text(r, c->entity));
-    write_parts(w, "actions", send_text(r, c->actions));
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    write_parts(w, "actions", r, c->actions);
+    return send_object_end(at, w);
 }
 
 /* ---- all requests ---- */
 
-static struct str one_member(struct arena *a, const char *key, struct str value, bool always)
+static struct str one_member(struct send_attempt *at, const char *key, struct str value, bool always)
 {
-    struct send_body b;
-    send_body_init(&b);
-    jw_object(&b.json);
-    if (always || value.n > 0)
-        jw_kv(&b.json, str_c(key), value);
-    jw_object_end(&b.json);
-    return send_body_finish(&b, a);
+    return always || value.n > 0 ? arena_printf(at->arena, "{\"%s\":%s}\n", key, send_quote(at, value)) : STR("{}\n");
 }
 
 static struct str alert_url(struct send_attempt *at, const struct opsgenie_config *c, struct str alias, const char *what)
@@ -271,7 +239,6 @@ static struct str alert_url(struct send_attempt *at, const struct opsgenie_confi
 static bool build(struct send_attempt *at, const struct opsgenie_config *c, struct memory *m, struct send_error *why)
 {
     struct send_render r;
-    struct err err = { 0 };
     send_render_init(&r, at, 0);
     struct str alias = send_group_id(at);
     if (send_is_firing(at)) {
@@ -280,18 +247,15 @@ static bool build(struct send_attempt *at, const struct opsgenie_config *c, stru
         add(m, "POST", send_url_join(at->arena, c->api_url, STR("v2/alerts")),
             create_body(at, c, &r, alias, message, description));
         if (c->update_alerts) {
-            add(m, "PUT", alert_url(at, c, alias, "message"), one_member(at->arena, "message", message, false));
-            add(m, "PUT", alert_url(at, c, alias, "description"),
-                one_member(at->arena, "description", description, false));
+            add(m, "PUT", alert_url(at, c, alias, "message"), one_member(at, "message", message, false));
+            add(m, "PUT", alert_url(at, c, alias, "description"), one_member(at, "description", description, false));
         }
     } else {
-        add(m, "POST", alert_url(at, c, alias, "close"), one_member(at->arena, "source", send_text(&r, c->source), true));
+        add(m, "POST", alert_url(at, c, alias, "close"), one_member(at, "source", send_text(&r, c->source), true));
     }
     struct str key = c->api_key;
-    if (key.n == 0 && !send_read_file(at, c->api_key_file, false, &key, &err)) {
-        send_fail(why, SEND_REASON_OTHER, "read key_file error: %s", err.text);
+    if (!send_secret(at, &key, c->api_key_file, false, "read key_file error", why))
         return false;
-    }
     m->key = send_text(&r, key);
     if (c->api_key.n == 0)
         m->key = str_trim(m->key);
@@ -305,8 +269,6 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 {
     const struct opsgenie_config *c = at->config;
     struct memory *m = at->memory;
-    if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
     if (res) {
         enum send_verdict verdict = send_check_status(res, 429, res->body, why);
         if (verdict != SEND_DONE || m->sent == m->n)

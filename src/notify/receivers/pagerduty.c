@@ -148,254 +148,137 @@ static bool is_v1(const struct pagerduty_config *c)
     return c->service_key.n > 0 || c->service_key_file.n > 0;
 }
 
-/* ---- texts ---- */
+/* ---- the event ---- */
 
-static bool render_details(struct send_attempt *at, const struct pagerduty_config *c, struct send_render *r,
-                           struct str *details, struct send_error *why)
+struct event {
+    struct send_render render;
+    struct json_writer *w;
+    struct str key, details;
+    size_t details_at; /* in the body */
+};
+
+static bool render_details(struct send_attempt *at, const struct pagerduty_config *c, struct event *e, struct err *err)
 {
-    struct send_body b;
-    struct err err = { 0 };
+    struct json_writer *w = send_json(at);
     bool ok = true;
-    *details = STR_EMPTY;
-    send_body_init(&b);
-    jw_object(&b.json);
+    jw_object(w);
     for (size_t i = 0; ok && i < c->details->n; i++) {
-        jw_key(&b.json, c->details->pairs[i].key->text);
-        ok = send_tree_json(r, c->details->pairs[i].value, &b.json, &err);
+        jw_key(w, c->details->pairs[i].key->text);
+        ok = send_tree_json(&e->render, c->details->pairs[i].value, w, err);
     }
-    jw_object_end(&b.json);
-    if (ok)
-        *details = arena_str(at->arena, buf_view(&b.buf));
-    else
-        send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
-    send_body_drop(&b);
+    jw_object_end(w);
+    e->details = send_json_take(at, w);
     return ok;
 }
 
-static struct str details_removed(const struct send_attempt *at, size_t body_bytes)
+static void write_details(struct event *e, struct str key)
 {
+    jw_key(e->w, key);
+    e->details_at = e->w->out->n;
+    jw_raw(e->w, e->details);
+}
+
+static struct str without_details(struct send_attempt *at, const struct event *e, struct str body)
+{
+    const struct str parts[] = { str_sub(body, 0, e->details_at), STR(DETAILS_REMOVED),
+                                 str_from(body, e->details_at + e->details.n) };
     log_warn("Truncated Details", LOG_CSTR("integration", at->row->name), LOG_STR("group_key", at->n->group_key),
-             LOG_INT("original_size", body_bytes));
-    return STR(DETAILS_REMOVED);
+             LOG_INT("original_size", body.n));
+    return arena_concat(at->arena, parts, ARRAY_LEN(parts));
 }
 
-static bool read_key(struct send_attempt *at, struct str inline_, struct str file, const char *what, struct str *out,
-                     struct send_error *why)
+static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, struct event *e)
 {
-    struct err err = { 0 };
-    *out = inline_;
-    if (inline_.n > 0 || send_read_file(at, file, true, out, &err))
-        return true;
-    send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", what, err.text);
-    return false;
-}
-
-static struct str event(struct send_attempt *at, const char *firing, const char *resolved)
-{
-    return str_c(send_is_firing(at) ? firing : resolved);
-}
-
-/* ---- v1 ---- */
-
-struct v1 {
-    struct str key, description, client, client_url, details;
-};
-
-static struct str body_v1(struct send_attempt *at, const struct v1 *m)
-{
-    struct send_body b;
-    struct json_writer *w = &b.json;
-    send_body_init(&b);
-    jw_object(w);
-    jw_kv(w, STR("service_key"), m->key);
+    struct send_render *r = &e->render;
+    struct json_writer *w = e->w;
+    struct str description = send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "description");
+    e->key = send_text(r, e->key);
+    jw_kv(w, STR("service_key"), e->key);
     jw_kv(w, STR("incident_key"), send_group_id(at));
-    jw_kv(w, STR("event_type"), event(at, "trigger", "resolve"));
-    jw_optional(w, STR("description"), m->description);
+    jw_kv(w, STR("event_type"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
+    jw_optional(w, STR("description"), description);
     jw_kv(w, STR("event_action"), STR_EMPTY);
     jw_key(w, STR("payload"));
     jw_null(w);
-    jw_optional(w, STR("client"), m->client);
-    jw_optional(w, STR("client_url"), m->client_url);
-    jw_key(w, STR("details"));
-    jw_raw(w, m->details);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
-}
-
-static enum send_verdict build_v1(struct send_attempt *at, const struct pagerduty_config *c, struct send_render *r,
-                                  struct str details, struct send_request *next, struct send_error *why)
-{
-    struct v1 m = { .details = details };
-    m.description = send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "description");
-    if (!read_key(at, c->service_key, c->service_key_file, "service", &m.key, why))
-        return SEND_FAIL;
-    m.key = send_text(r, m.key);
     if (send_is_firing(at)) {
-        m.client = send_text(r, c->client);
-        m.client_url = send_text(r, c->client_url);
+        jw_optional(w, STR("client"), send_text(r, c->client));
+        jw_optional(w, STR("client_url"), send_text(r, c->client_url));
     }
-    if (r->failed)
-        return send_template_failed(why, r, "failed to template PagerDuty v1 message: ");
-    if (m.key.n == 0)
-        return send_fail(why, SEND_REASON_OTHER, "service key cannot be empty");
-    struct str body = body_v1(at, &m);
-    if (body.n > BODY_BYTES_MAX) {
-        m.details = details_removed(at, body.n);
-        body = body_v1(at, &m);
-    }
-    send_post_json(at, next, STR(V1_URL), body);
-    return SEND_REQUEST;
+    write_details(e, STR("details"));
 }
 
-/* ---- v2 ---- */
-
-struct v2 {
-    struct str key, summary, source, severity, class_, component, group, client, client_url, details;
-    struct pagerduty_image *images;
-    struct pagerduty_link *links;
-    size_t images_count, links_count;
-};
-
-static void render_v2(struct send_attempt *at, const struct pagerduty_config *c, struct send_render *r, struct v2 *m)
+/* Those whose URL is empty are left out. */
+static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *c, struct send_render *r)
 {
-    m->key = send_text(r, m->key);
-    m->summary = send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary");
-    m->source = send_text(r, c->source);
-    m->severity = send_text(r, c->severity.n > 0 ? c->severity : STR("error"));
-    m->class_ = send_text(r, c->class_);
-    m->component = send_text(r, c->component);
-    m->group = send_text(r, c->group);
-    m->client = send_text(r, c->client);
-    m->client_url = send_text(r, c->client_url);
-    m->images = arena_alloc_array(at->arena, c->images_count, sizeof *m->images);
+    struct json_writer *images = send_json(r->at), *links = send_json(r->at);
     for (size_t i = 0; i < c->images_count; i++) {
-        struct pagerduty_image image = { send_text(r, c->images[i].src), send_text(r, c->images[i].alt),
-                                         send_text(r, c->images[i].href) };
-        if (image.src.n > 0)
-            m->images[m->images_count++] = image;
+        struct str src = send_text(r, c->images[i].src), alt = send_text(r, c->images[i].alt);
+        struct str href = send_text(r, c->images[i].href);
+        if (src.n == 0)
+            continue;
+        jw_object(images);
+        jw_kv(images, STR("src"), src);
+        jw_kv(images, STR("alt"), alt);
+        jw_kv(images, STR("href"), href);
+        jw_object_end(images);
     }
-    m->links = arena_alloc_array(at->arena, c->links_count, sizeof *m->links);
     for (size_t i = 0; i < c->links_count; i++) {
-        struct pagerduty_link link = { send_text(r, c->links[i].href), send_text(r, c->links[i].text) };
-        if (link.href.n > 0)
-            m->links[m->links_count++] = link;
+        struct str href = send_text(r, c->links[i].href), text = send_text(r, c->links[i].text);
+        if (href.n == 0)
+            continue;
+        jw_object(links);
+        jw_kv(links, STR("href"), href);
+        jw_kv(links, STR("text"), text);
+        jw_object_end(links);
     }
+    jw_items(w, STR("images"), images);
+    jw_items(w, STR("links"), links);
 }
 
-static void write_payload(struct json_writer *w, const struct v2 *m)
+static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, struct event *e)
 {
+    struct send_render *r = &e->render;
+    struct json_writer *w = e->w;
+    e->key = send_text(r, e->key);
+    jw_kv(w, STR("routing_key"), e->key);
+    jw_kv(w, STR("dedup_key"), send_group_id(at));
+    jw_kv(w, STR("event_action"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
     jw_key(w, STR("payload"));
     jw_object(w);
-    jw_kv(w, STR("summary"), m->summary);
-    jw_kv(w, STR("source"), m->source);
-    jw_kv(w, STR("severity"), m->severity);
-    jw_optional(w, STR("class"), m->class_);
-    jw_optional(w, STR("component"), m->component);
-    jw_optional(w, STR("group"), m->group);
-    jw_key(w, STR("custom_details"));
-    jw_raw(w, m->details);
+    jw_kv(w, STR("summary"), send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary"));
+    jw_kv(w, STR("source"), send_text(r, c->source));
+    jw_kv(w, STR("severity"), send_text(r, c->severity.n > 0 ? c->severity : STR("error")));
+    jw_optional(w, STR("class"), send_text(r, c->class_));
+    jw_optional(w, STR("component"), send_text(r, c->component));
+    jw_optional(w, STR("group"), send_text(r, c->group));
+    write_details(e, STR("custom_details"));
     jw_object_end(w);
-}
-
-static void write_images(struct json_writer *w, const struct v2 *m)
-{
-    if (m->images_count > 0) {
-        jw_key(w, STR("images"));
-        jw_array(w);
-        for (size_t i = 0; i < m->images_count; i++) {
-            jw_object(w);
-            jw_kv(w, STR("src"), m->images[i].src);
-            jw_kv(w, STR("alt"), m->images[i].alt);
-            jw_kv(w, STR("href"), m->images[i].href);
-            jw_object_end(w);
-        }
-        jw_array_end(w);
-    }
-    if (m->links_count > 0) {
-        jw_key(w, STR("links"));
-        jw_array(w);
-        for (size_t i = 0; i < m->links_count; i++) {
-            jw_object(w);
-            jw_kv(w, STR("href"), m->links[i].href);
-            jw_kv(w, STR("text"), m->links[i].text);
-            jw_object_end(w);
-        }
-        jw_array_end(w);
-    }
-}
-
-static struct str body_v2(struct send_attempt *at, const struct v2 *m)
-{
-    struct send_body b;
-    struct json_writer *w = &b.json;
-    send_body_init(&b);
-    jw_object(w);
-    jw_kv(w, STR("routing_key"), m->key);
-    jw_kv(w, STR("dedup_key"), send_group_id(at));
-    jw_kv(w, STR("event_action"), event(at, "trigger", "resolve"));
-    write_payload(w, m);
-    jw_optional(w, STR("client"), m->client);
-    jw_optional(w, STR("client_url"), m->client_url);
-    write_images(w, m);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
-}
-
-static enum send_verdict build_v2(struct send_attempt *at, const struct pagerduty_config *c, struct send_render *r,
-                                  struct str details, struct send_request *next, struct send_error *why)
-{
-    struct v2 m = { .details = details };
-    if (!read_key(at, c->routing_key, c->routing_key_file, "routing", &m.key, why))
-        return SEND_FAIL;
-    render_v2(at, c, r, &m);
-    if (r->failed)
-        return send_template_failed(why, r, "failed to template PagerDuty v2 message: ");
-    if (m.key.n == 0)
-        return send_fail(why, SEND_REASON_OTHER, "routing key cannot be empty");
-    struct str body = body_v2(at, &m);
-    if (body.n > BODY_BYTES_MAX) {
-        m.details = details_removed(at, body.n);
-        body = body_v2(at, &m);
-    }
-    send_post_json(at, next, c->url, body);
-    return SEND_REQUEST;
+    jw_optional(w, STR("client"), send_text(r, c->client));
+    jw_optional(w, STR("client_url"), send_text(r, c->client_url));
+    write_images_and_links(w, c, r);
 }
 
 /* ---- the answer ---- */
 
-static bool read_list(struct json_reader *r, struct buf *out)
+static bool read_error(struct json_reader *r, void *into)
 {
-    bool ok = jr_array(r);
-    while (ok && jr_element(r)) {
-        struct str s = STR_EMPTY;
-        ok = jr_str(r, &s);
-        if (out->n > 0)
-            buf_byte(out, ',');
-        buf_str(out, s);
-    }
+    struct buf *errors = into;
+    struct str s = STR_EMPTY;
+    bool ok = jr_str(r, &s);
+    buf_c(errors, errors->n > 0 ? "," : "");
+    buf_str(errors, s);
     return ok;
 }
 
 /* "message: error,error" of a JSON answer; only bad requests explain themselves. */
 static struct str error_detail(struct send_attempt *at, const struct send_response *res)
 {
-    struct json_reader r;
-    struct str key, message = STR_EMPTY, detail = STR_EMPTY;
+    struct str message = STR_EMPTY, detail = STR_EMPTY;
     struct buf errors = { 0 };
-    struct err err = { 0 };
-    if (res->status != 400)
-        return STR_EMPTY;
-    json_reader_init(&r, res->body, at->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        if (str_eq_nocase(key, STR("message")))
-            ok = jr_str(&r, &message);
-        else if (str_eq_nocase(key, STR("errors")) && jr_peek(&r) != JR_NULL)
-            ok = read_list(&r, &errors);
-        else
-            ok = jr_skip(&r);
-    }
-    if (jr_finish(&r, &err))
+    const struct json_member members[] = { { "message", .text = &message },
+                                           { "errors", .each = read_error, .into = &errors, .how = MEMBERS_OR_NULL },
+                                           { 0 } };
+    if (res->status == 400 && members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &(struct err){ 0 }))
         detail = arena_printf(at->arena, "%.*s: %.*s", STR_ARG(message), STR_ARG(buf_view(&errors)));
     buf_deinit(&errors);
     return detail;
@@ -420,16 +303,28 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
                               struct send_error *why)
 {
     const struct pagerduty_config *c = at->config;
-    struct send_render r;
-    struct str details;
+    bool v1 = is_v1(c);
+    struct event e = { .key = v1 ? c->service_key : c->routing_key };
+    struct err err = { 0 };
     if (res)
         return judge(at, c, res, why);
-    send_render_init(&r, at, 0);
-    if (!render_details(at, c, &r, &details, why))
-        return SEND_FAIL;
-    enum send_verdict verdict = is_v1(c) ? build_v1(at, c, &r, details, next, why) : build_v2(at, c, &r, details, next, why);
+    send_render_init(&e.render, at, 0);
+    if (!render_details(at, c, &e, &err))
+        return send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
+    const char *sort = v1 ? "service" : "routing";
+    if (e.key.n == 0 && !send_read_file(at, v1 ? c->service_key_file : c->routing_key_file, true, &e.key, &err))
+        return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", sort, err.text);
+    e.w = send_object(at);
+    (v1 ? write_v1 : write_v2)(at, c, &e);
+    struct str body = send_object_end(at, e.w);
+    if (e.render.failed)
+        return send_fail(why, SEND_REASON_OTHER, "failed to template PagerDuty v%d message: %s", v1 ? 1 : 2,
+                         e.render.err.text);
+    if (e.key.n == 0)
+        return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", sort);
+    send_post_json(at, next, v1 ? STR(V1_URL) : c->url, body.n > BODY_BYTES_MAX ? without_details(at, &e, body) : body);
     next->timeout_ms = c->timeout_ns / 1000000;
-    return verdict;
+    return SEND_REQUEST;
 }
 
 const struct receiver_row pagerduty_row = {

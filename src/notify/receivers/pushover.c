@@ -68,99 +68,59 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 #define API_URL "https://api.pushover.net/1/messages.json"
 
-static bool secret(struct send_attempt *at, struct send_render *r, struct str inline_, struct str file, const char *what,
-                   struct str *out, struct send_error *why)
+static void add_seconds(struct buf *query, const char *name, int64_t ns)
 {
-    struct err err = { 0 };
-    if (inline_.n == 0 && !send_read_file(at, file, false, &inline_, &err)) {
-        send_fail(why, SEND_REASON_OTHER, "read %s error: %s", what, err.text);
-        return false;
-    }
-    *out = send_text(r, inline_);
-    return true;
+    buf_printf(query, "&%s=%lld", name, (long long)(ns / 1000000000));
 }
 
-static void parameter(struct buf *b, const char *name, struct str value)
+/* Rendered in upstream's order; written by name, as Go's url.Values are. */
+static struct str build_url(struct send_render *r, const struct pushover_config *c, struct str user, struct str token)
 {
-    buf_byte(b, b->n == sizeof API_URL - 1 ? '?' : '&');
-    buf_c(b, name);
-    buf_byte(b, '=');
-    http_query_escape(b, value);
-}
-
-static void seconds(struct buf *b, const char *name, int64_t ns)
-{
-    buf_byte(b, '&');
-    buf_c(b, name);
-    buf_byte(b, '=');
-    buf_i64(b, ns / 1000000000);
-}
-
-struct fields {
-    struct str user, token, title, message, url, url_title, device, sound, priority;
-};
-
-static bool render_fields(struct send_attempt *at, const struct pushover_config *c, struct send_render *r,
-                          struct fields *f, struct send_error *why)
-{
-    if (!secret(at, r, c->user_key, c->user_key_file, "user_key_file", &f->user, why) ||
-        !secret(at, r, c->token, c->token_file, "token_file", &f->token, why))
-        return false;
-    f->title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    f->message = c->html ? send_html(r, c->message) : send_text(r, c->message);
-    f->message = str_trim(send_cut_runes(at, f->message, MESSAGE_RUNES_MAX, "message"));
-    if (f->message.n == 0) /* Pushover rejects empty ones */
-        f->message = STR("(no details)");
-    f->url = send_cut_runes(at, send_text(r, c->url), URL_RUNES_MAX, "URL");
-    f->url_title = send_text(r, c->url_title);
-    f->priority = send_text(r, c->priority);
-    f->device = send_text(r, c->device);
-    f->sound = send_text(r, c->sound);
-    if (r->failed)
-        send_template_failed(why, r, "");
-    return !r->failed;
-}
-
-/* Sorted by name, as Go's url.Values are written. */
-static struct str build_url(struct send_attempt *at, const struct pushover_config *c, const struct fields *f)
-{
+    struct str title = send_cut_runes(r->at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
+    struct str message = c->html ? send_html(r, c->message) : send_text(r, c->message);
+    message = str_trim(send_cut_runes(r->at, message, MESSAGE_RUNES_MAX, "message"));
+    struct str url = send_cut_runes(r->at, send_text(r, c->url), URL_RUNES_MAX, "URL");
+    struct str url_title = send_text(r, c->url_title), priority = send_text(r, c->priority);
     struct buf b = { 0 };
-    buf_c(&b, API_URL);
-    parameter(&b, "device", f->device);
-    seconds(&b, "expire", c->expire_ns);
+    buf_c(&b, API_URL "?device=");
+    http_query_escape(&b, send_text(r, c->device));
+    add_seconds(&b, "expire", c->expire_ns);
     if (c->html)
-        parameter(&b, "html", STR("1"));
-    parameter(&b, "message", f->message);
+        http_form_add(&b, "html", STR("1"));
+    http_form_add(&b, "message", message.n > 0 ? message : STR("(no details)")); /* Pushover rejects empty ones */
     if (c->monospace)
-        parameter(&b, "monospace", STR("1"));
-    parameter(&b, "priority", f->priority);
-    seconds(&b, "retry", c->retry_ns);
-    parameter(&b, "sound", f->sound);
-    parameter(&b, "title", f->title);
-    parameter(&b, "token", f->token);
+        http_form_add(&b, "monospace", STR("1"));
+    http_form_add(&b, "priority", priority);
+    add_seconds(&b, "retry", c->retry_ns);
+    http_form_add(&b, "sound", send_text(r, c->sound));
+    http_form_add(&b, "title", title);
+    http_form_add(&b, "token", token);
     if (c->ttl_ns / 1000000000 > 0)
-        seconds(&b, "ttl", c->ttl_ns);
-    parameter(&b, "url", f->url);
-    parameter(&b, "url_title", f->url_title);
-    parameter(&b, "user", f->user);
-    return arena_str_take(at->arena, &b);
+        add_seconds(&b, "ttl", c->ttl_ns);
+    http_form_add(&b, "url", url);
+    http_form_add(&b, "url_title", url_title);
+    http_form_add(&b, "user", user);
+    return arena_str_take(r->at->arena, &b);
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
                               struct send_error *why)
 {
     const struct pushover_config *c = at->config;
-    if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
     if (res)
         return send_check_status(res, 0, res->body, why);
     struct send_render r;
-    struct fields f;
+    struct str user = c->user_key, token = c->token;
     send_render_init(&r, at, 0);
-    if (!render_fields(at, c, &r, &f, why))
+    if (!send_secret(at, &user, c->user_key_file, false, "read user_key_file error", why) ||
+        !send_secret(at, &token, c->token_file, false, "read token_file error", why))
         return SEND_FAIL;
-    *next = (struct send_request){ .method = STR("POST"), .url = build_url(at, c, &f), .http = c->common.http_config,
-                                   .secret_url = true };
+    user = send_text(&r, user);
+    struct str url = build_url(&r, c, user, send_text(&r, token));
+    if (r.failed)
+        return send_template_failed(why, &r, "");
+    *next =
+        (struct send_request){ .method = STR("POST"), .url = url, .http = c->common.http_config, .secret_url = true };
     send_header(next, STR("Content-Type"), STR("text/plain"));
     return SEND_REQUEST;
 }

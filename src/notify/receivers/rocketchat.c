@@ -1,5 +1,4 @@
 /* Rocket.Chat: one attachment by chat.postMessage. */
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
@@ -117,16 +116,9 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define TITLE_RUNES_MAX 1024
 
-struct memory {
-    struct str channel; /* as sent */
-};
-
-static void write_fields(struct json_writer *w, const struct rocketchat_config *c, struct send_render *r)
+static void write_fields(struct json_writer *into, const struct rocketchat_config *c, struct send_render *r)
 {
-    if (c->fields_count == 0)
-        return;
-    jw_key(w, STR("fields"));
-    jw_array(w);
+    struct json_writer *w = send_json(r->at);
     for (size_t i = 0; i < c->fields_count; i++) {
         const struct rocketchat_field *f = &c->fields[i];
         jw_object(w);
@@ -136,16 +128,13 @@ static void write_fields(struct json_writer *w, const struct rocketchat_config *
         jw_optional(w, STR("value"), send_text(r, f->value));
         jw_object_end(w);
     }
-    jw_array_end(w);
+    jw_items(into, STR("fields"), w);
 }
 
 /* Of what a button can have, upstream sends this much. */
-static void write_actions(struct json_writer *w, const struct rocketchat_config *c, struct send_render *r)
+static void write_actions(struct json_writer *into, const struct rocketchat_config *c, struct send_render *r)
 {
-    if (c->actions_count == 0)
-        return;
-    jw_key(w, STR("actions"));
-    jw_array(w);
+    struct json_writer *w = send_json(r->at);
     for (size_t i = 0; i < c->actions_count; i++) {
         jw_object(w);
         jw_kv(w, STR("type"), STR("button"));
@@ -158,19 +147,14 @@ static void write_actions(struct json_writer *w, const struct rocketchat_config 
         jw_bool(w, false);
         jw_object_end(w);
     }
-    jw_array_end(w);
+    jw_items(into, STR("actions"), w);
 }
 
-static struct str build_body(struct send_attempt *at, const struct rocketchat_config *c, struct send_render *r,
-                             struct memory *m)
+static struct str build_body(struct send_attempt *at, const struct rocketchat_config *c, struct send_render *r)
 {
-    struct send_body b;
-    struct json_writer *w = &b.json;
     struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    m->channel = send_text(r, c->channel);
-    send_body_init(&b);
-    jw_object(w);
-    jw_optional(w, STR("channel"), m->channel);
+    struct json_writer *w = send_object(at);
+    jw_optional(w, STR("channel"), send_keep_channel(at, send_text(r, c->channel)));
     jw_optional(w, STR("emoji"), send_text(r, c->emoji));
     jw_optional(w, STR("avatar"), send_text(r, c->icon_url));
     jw_key(w, STR("attachments"));
@@ -186,36 +170,21 @@ static struct str build_body(struct send_attempt *at, const struct rocketchat_co
     write_actions(w, c, r);
     jw_object_end(w);
     jw_array_end(w);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    return send_object_end(at, w);
 }
 
 static enum send_verdict judge(struct send_attempt *at, const struct send_response *res, struct send_error *why)
 {
-    const struct memory *m = at->memory;
-    struct json_reader r;
-    struct str key, error = STR_EMPTY;
+    struct str error = STR_EMPTY;
     struct err err = { 0 };
     bool done = false;
-    enum send_verdict verdict = send_check_status(res, 0, res->body, why);
-    if (verdict != SEND_DONE)
-        return send_name_channel(why, m->channel, verdict);
-    json_reader_init(&r, res->body, at->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        if (str_eq_nocase(key, STR("success")))
-            ok = jr_bool(&r, &done);
-        else if (str_eq_nocase(key, STR("error")))
-            ok = jr_str(&r, &error);
-        else
-            ok = jr_skip(&r);
-    }
-    if (!jr_finish(&r, &err))
-        return send_name_channel(why, m->channel, send_unreadable_json(why, res->body, &err));
-    if (done)
-        return SEND_DONE;
-    send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s", STR_ARG(error));
-    return send_name_channel(why, m->channel, SEND_FAIL);
+    const struct json_member members[] = { { "success", .flag = &done }, { "error", .text = &error }, { 0 } };
+    if (res->status / 100 != 2)
+        return send_check_status(res, 0, res->body, why);
+    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
+        return send_unreadable_json(why, res->body, &err);
+    return done ? SEND_DONE
+                : send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s", STR_ARG(error));
 }
 
 /* Upstream reads them with the configuration. */
@@ -233,11 +202,10 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (res && !res->arrived)
         return send_no_answer(res, why, NULL, 0);
     if (res)
-        return judge(at, res, why);
+        return send_name_channel(at, why, judge(at, res, why));
     struct send_render r;
     send_render_init(&r, at, 0);
-    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
-    struct str body = build_body(at, c, &r, m);
+    struct str body = build_body(at, c, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
     send_post_json(at, next, send_url_join(at->arena, c->api_url, STR("api/v1/chat.postMessage")), body);

@@ -2,7 +2,6 @@
  *
  * Template errors are never reported, as upstream: the failing field keeps what it had, later ones are empty, and the
  * message goes out. So fields are rendered in upstream's order (render_all), which is not the order of the JSON. */
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
@@ -186,47 +185,50 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 struct texts { /* rendered */
     struct str title, title_link, pretext, text, fallback, callback_id, image_url, thumb_url, footer, color;
-    struct slack_field *fields;
-    struct slack_action *actions;
+    struct json_writer *fields, *actions;
     struct str channel, username, icon_emoji, icon_url, message_text;
 };
-struct memory { /* between the steps */
-    struct str channel; /* as sent */
-};
 
-static struct slack_field *render_fields(struct send_render *r, const struct slack_config *c)
+static struct json_writer *render_fields(struct send_render *r, const struct slack_config *c)
 {
-    struct slack_field *v = arena_alloc_array(r->at->arena, c->fields_count, sizeof *v);
+    struct json_writer *w = send_json(r->at);
     for (size_t i = 0; i < c->fields_count; i++) {
         const struct slack_field *f = &c->fields[i];
-        bool is_short = f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE;
-        v[i].title = send_text(r, f->title);
-        v[i].value = send_text(r, f->value);
-        v[i].is_short = is_short ? TRISTATE_TRUE : TRISTATE_FALSE;
+        jw_object(w);
+        jw_optional(w, STR("title"), send_text(r, f->title));
+        jw_optional(w, STR("value"), send_text(r, f->value));
+        jw_key(w, STR("short"));
+        jw_bool(w, f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
+        jw_object_end(w);
     }
-    return v;
+    return w;
 }
 
-static struct slack_action *render_actions(struct send_render *r, const struct slack_config *c)
+static struct json_writer *render_actions(struct send_render *r, const struct slack_config *c)
 {
-    struct slack_action *v = arena_alloc_array(r->at->arena, c->actions_count, sizeof *v);
+    struct json_writer *w = send_json(r->at);
     for (size_t i = 0; i < c->actions_count; i++) {
         const struct slack_action *a = &c->actions[i];
-        v[i].type = send_text(r, a->type);
-        v[i].text = send_text(r, a->text);
-        v[i].url = send_text(r, a->url);
-        v[i].style = send_text(r, a->style);
-        v[i].name = send_text(r, a->name);
-        v[i].value = send_text(r, a->value);
-        if (!a->confirm)
-            continue;
-        v[i].confirm = ARENA_NEW(r->at->arena, struct slack_confirmation);
-        v[i].confirm->title = send_text(r, a->confirm->title);
-        v[i].confirm->text = send_text(r, a->confirm->text);
-        v[i].confirm->ok_text = send_text(r, a->confirm->ok_text);
-        v[i].confirm->dismiss_text = send_text(r, a->confirm->dismiss_text);
+        jw_object(w);
+        jw_optional(w, STR("type"), send_text(r, a->type));
+        jw_optional(w, STR("text"), send_text(r, a->text));
+        jw_optional(w, STR("url"), send_text(r, a->url));
+        jw_optional(w, STR("style"), send_text(r, a->style));
+        jw_optional(w, STR("name"), send_text(r, a->name));
+        jw_optional(w, STR("value"), send_text(r, a->value));
+        if (a->confirm) {
+            struct str title = send_text(r, a->confirm->title);
+            jw_key(w, STR("confirm"));
+            jw_object(w);
+            jw_optional(w, STR("text"), send_text(r, a->confirm->text));
+            jw_optional(w, STR("title"), title);
+            jw_optional(w, STR("ok_text"), send_text(r, a->confirm->ok_text));
+            jw_optional(w, STR("dismiss_text"), send_text(r, a->confirm->dismiss_text));
+            jw_object_end(w);
+        }
+        jw_object_end(w);
     }
-    return v;
+    return w;
 }
 
 static void render_all(struct send_render *r, const struct slack_config *c, struct texts *t)
@@ -252,51 +254,6 @@ static void render_all(struct send_render *r, const struct slack_config *c, stru
 
 /* ---- the body ---- */
 
-static void write_fields(struct json_writer *w, const struct slack_field *v, size_t n)
-{
-    if (n == 0)
-        return;
-    jw_key(w, STR("fields"));
-    jw_array(w);
-    for (size_t i = 0; i < n; i++) {
-        jw_object(w);
-        jw_optional(w, STR("title"), v[i].title);
-        jw_optional(w, STR("value"), v[i].value);
-        jw_key(w, STR("short"));
-        jw_bool(w, v[i].is_short == TRISTATE_TRUE);
-        jw_object_end(w);
-    }
-    jw_array_end(w);
-}
-
-static void write_actions(struct json_writer *w, const struct slack_action *v, size_t n)
-{
-    if (n == 0)
-        return;
-    jw_key(w, STR("actions"));
-    jw_array(w);
-    for (size_t i = 0; i < n; i++) {
-        jw_object(w);
-        jw_optional(w, STR("type"), v[i].type);
-        jw_optional(w, STR("text"), v[i].text);
-        jw_optional(w, STR("url"), v[i].url);
-        jw_optional(w, STR("style"), v[i].style);
-        jw_optional(w, STR("name"), v[i].name);
-        jw_optional(w, STR("value"), v[i].value);
-        if (v[i].confirm) {
-            jw_key(w, STR("confirm"));
-            jw_object(w);
-            jw_optional(w, STR("text"), v[i].confirm->text);
-            jw_optional(w, STR("title"), v[i].confirm->title);
-            jw_optional(w, STR("ok_text"), v[i].confirm->ok_text);
-            jw_optional(w, STR("dismiss_text"), v[i].confirm->dismiss_text);
-            jw_object_end(w);
-        }
-        jw_object_end(w);
-    }
-    jw_array_end(w);
-}
-
 static void write_markdown_in(struct json_writer *w, const struct slack_config *c)
 {
     static const struct str defaults[] = { STR_INIT("fallback"), STR_INIT("pretext"), STR_INIT("text") };
@@ -318,8 +275,8 @@ static void write_attachment(struct json_writer *w, const struct slack_config *c
     jw_kv(w, STR("text"), t->text);
     jw_kv(w, STR("fallback"), t->fallback);
     jw_kv(w, STR("callback_id"), t->callback_id);
-    write_fields(w, t->fields, c->fields_count);
-    write_actions(w, t->actions, c->actions_count);
+    jw_items(w, STR("fields"), t->fields);
+    jw_items(w, STR("actions"), t->actions);
     jw_optional(w, STR("image_url"), t->image_url);
     jw_optional(w, STR("thumb_url"), t->thumb_url);
     jw_kv(w, STR("footer"), t->footer);
@@ -330,10 +287,7 @@ static void write_attachment(struct json_writer *w, const struct slack_config *c
 
 static struct str build_body(struct send_attempt *at, const struct slack_config *c, const struct texts *t, struct str ts)
 {
-    struct send_body b;
-    struct json_writer *w = &b.json;
-    send_body_init(&b);
-    jw_object(w);
+    struct json_writer *w = send_object(at);
     jw_optional(w, STR("channel"), t->channel);
     jw_optional(w, STR("ts"), ts);
     jw_optional(w, STR("username"), t->username);
@@ -345,8 +299,7 @@ static struct str build_body(struct send_attempt *at, const struct slack_config 
     jw_array(w);
     write_attachment(w, c, t);
     jw_array_end(w);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    return send_object_end(at, w);
 }
 
 /* ---- the answer ---- */
@@ -354,31 +307,18 @@ static struct str build_body(struct send_attempt *at, const struct slack_config 
 static enum send_verdict judge_json(struct send_attempt *at, const struct send_response *res, struct send_error *why)
 {
     const struct slack_config *c = at->config;
-    const struct memory *m = at->memory;
-    struct json_reader r;
-    struct str key, error = STR_EMPTY, ts = STR_EMPTY, channel = STR_EMPTY;
+    struct str error = STR_EMPTY, ts = STR_EMPTY, channel = STR_EMPTY;
     struct err err = { 0 };
     bool done = false;
-    json_reader_init(&r, res->body, at->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        if (str_eq(key, STR("ok")))
-            ok = jr_bool(&r, &done);
-        else if (str_eq(key, STR("error")))
-            ok = jr_str(&r, &error);
-        else if (str_eq(key, STR("ts")))
-            ok = jr_str(&r, &ts);
-        else if (str_eq(key, STR("channel")) && jr_peek(&r) == JR_STRING)
-            ok = jr_str(&r, &channel);
-        else
-            ok = jr_skip(&r);
-    }
-    if (!jr_finish(&r, &err))
-        return send_name_channel(why, m->channel, send_unreadable_json(why, res->body, &err));
-    if (!done) {
-        send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s", STR_ARG(error));
-        return send_name_channel(why, m->channel, SEND_FAIL);
-    }
+    const struct json_member members[] = { { "ok", .flag = &done },
+                                           { "error", .text = &error },
+                                           { "ts", .text = &ts },
+                                           { "channel", .text = &channel, .how = MEMBERS_LENIENT },
+                                           { 0 } };
+    if (!members_parse(at->arena, res->body, members, 0, &err))
+        return send_unreadable_json(why, res->body, &err);
+    if (!done)
+        return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s", STR_ARG(error));
     if (c->update_message && ts.n > 0 && channel.n > 0) {
         send_data_set(at, STR("threadTs"), ts);
         send_data_set(at, STR("channelId"), channel);
@@ -388,34 +328,30 @@ static enum send_verdict judge_json(struct send_attempt *at, const struct send_r
 
 static enum send_verdict judge(struct send_attempt *at, const struct send_response *res, struct send_error *why)
 {
-    const struct memory *m = at->memory;
-    enum send_verdict verdict = send_check_status(res, 0, res->body, why);
-    if (verdict != SEND_DONE)
-        return send_name_channel(why, m->channel, verdict);
+    if (res->status / 100 != 2)
+        return send_check_status(res, 0, res->body, why);
     if (str_starts(http_header_get(res->headers, res->headers_count, STR("Content-Type")), STR("application/json")))
         return judge_json(at, res, why);
     if (str_eq(res->body, STR("ok")))
         return SEND_DONE;
-    send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s", STR_ARG(res->body));
-    return send_name_channel(why, m->channel, SEND_FAIL);
+    return send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s", STR_ARG(res->body));
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
                               struct send_error *why)
 {
     const struct slack_config *c = at->config;
-    struct err err = { 0 };
     if (res && !res->arrived)
         return send_no_answer(res, why, "slack", c->timeout_ns);
     if (res)
-        return judge(at, res, why);
+        return send_name_channel(at, why, judge(at, res, why));
     struct send_render r;
     struct texts t;
     struct str url = c->api_url, ts = STR_EMPTY;
+    if (!send_secret(at, &url, c->api_url_file, true, "read api_url_file", why))
+        return SEND_FAIL;
     send_render_init(&r, at, 0);
     render_all(&r, c, &t);
-    if (url.n == 0 && !send_read_file(at, c->api_url_file, true, &url, &err))
-        return send_fail(why, SEND_REASON_OTHER, "read api_url_file: %s", err.text);
     if (c->update_message && at->n->reason == NOTIFY_REASON_FIRST)
         at->data_count = 0;
     if (c->update_message && send_data_get(at, STR("threadTs")).n > 0 && send_data_get(at, STR("channelId")).n > 0) {
@@ -423,9 +359,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
         t.channel = send_data_get(at, STR("channelId"));
         url = STR(UPDATE_URL);
     }
-    struct memory *m = ARENA_NEW(at->arena, struct memory);
-    m->channel = t.channel;
-    at->memory = m;
+    send_keep_channel(at, t.channel);
     send_post_json(at, next, url, build_body(at, c, &t, ts));
     next->timeout_ms = c->timeout_ns / 1000000;
     next->secret_url = true;

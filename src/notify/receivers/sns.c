@@ -1,13 +1,12 @@
 /* AWS SNS: Publish by the query protocol, signed. Every failure but a refusal by status is retried, template errors
  * included, as upstream. */
 #include "base/utf8.h"
+#include "http/aws.h"
 #include "http/url.h"
-#include "notify/receivers/aws_credentials.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 /* ---- Configuration; (t): a template ---- */
 
@@ -53,6 +52,7 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 #define MESSAGE_BYTES_MAX (256 * 1024)
 #define SMS_BYTES_MAX     1600
+#define CACHE_AGE_MS      (24 * 60 * 60 * 1000)
 
 enum { STATE_CREDENTIALS, STATE_PUBLISH };
 
@@ -63,151 +63,145 @@ struct memory {
 
 /* ---- the form ---- */
 
-struct pair {
-    struct str key, value;
-};
-
-static int pair_order(const void *a, const void *b)
+static struct str field(struct send_render *r, const char *name, struct str text)
 {
-    return str_cmp(((const struct pair *)a)->key, ((const struct pair *)b)->key);
+    return send_field(r, text, "execute '%s' template", name);
 }
 
-static void write_attributes(struct buf *b, struct pair *v, size_t n)
+static void write_attributes(struct arena *a, struct buf *b, struct str_pair *v, size_t n)
 {
-    char name[80];
-    qsort(v, n, sizeof *v, pair_order);
+    str_map_sort(v, n);
     for (size_t i = 0; i < n; i++) {
-        snprintf(name, sizeof name, "MessageAttributes.entry.%zu.Name", i + 1);
-        http_form_add(b, name, v[i].key);
-        snprintf(name, sizeof name, "MessageAttributes.entry.%zu.Value.DataType", i + 1);
-        http_form_add(b, name, STR("String"));
-        snprintf(name, sizeof name, "MessageAttributes.entry.%zu.Value.StringValue", i + 1);
-        http_form_add(b, name, v[i].value);
+        const char *entry = arena_printf(a, "MessageAttributes.entry.%zu", i + 1).p;
+        http_form_add(b, arena_printf(a, "%s.Name", entry).p, v[i].key);
+        http_form_add(b, arena_printf(a, "%s.Value.DataType", entry).p, STR("String"));
+        http_form_add(b, arena_printf(a, "%s.Value.StringValue", entry).p, v[i].value);
     }
 }
 
-/* A field; false with the failure named after it. */
-static bool field(struct send_render *r, const char *name, struct str text, struct str *out, struct send_error *why)
+/* Empty: the message is no UTF-8. What else fails is left in the render. */
+static struct str build_body(struct send_attempt *at, const struct sns_config *c, struct send_render *r)
 {
-    *out = send_text(r, text);
-    if (r->failed)
-        send_retry(why, SEND_REASON_CLIENT, "execute '%s' template: %s", name, r->err.text);
-    return !r->failed;
-}
-
-struct publish {
-    struct pair *attributes;
-    size_t attributes_count;
-    struct str topic, phone, target, message, subject;
-};
-
-static bool render_publish(struct send_attempt *at, const struct sns_config *c, struct send_render *r, struct publish *p,
-                           struct send_error *why)
-{
-    size_t limit = MESSAGE_BYTES_MAX;
-    p->attributes = arena_alloc_array(at->arena, c->attributes.n + 1, sizeof *p->attributes);
-    for (size_t i = 0; i < c->attributes.n; i++) {
-        struct pair *pair = &p->attributes[p->attributes_count++];
-        if (!field(r, "attributes", c->attributes.v[i].key, &pair->key, why) ||
-            !field(r, "attributes", c->attributes.v[i].value, &pair->value, why))
-            return false;
-    }
-    if (!field(r, "topic_arn", c->topic_arn, &p->topic, why) ||
-        !field(r, "phone_number", c->phone_number, &p->phone, why) ||
-        !field(r, "target_arn", c->target_arn, &p->target, why) || !field(r, "message", c->message, &p->message, why))
-        return false;
-    if (!utf8_valid(p->message)) {
-        send_retry(why, SEND_REASON_OTHER, "non utf8 encoded message string");
-        return false;
-    }
-    if (c->phone_number.n > 0)
-        limit = SMS_BYTES_MAX;
-    if (p->message.n > limit) {
-        p->message.n = limit;
-        p->attributes[p->attributes_count++] = (struct pair){ STR("truncated"), STR("true") };
-    }
-    return field(r, "subject", c->subject, &p->subject, why);
-}
-
-static struct str build_body(struct send_attempt *at, const struct sns_config *c, struct publish *p)
-{
+    size_t n = c->attributes.n, limit = c->phone_number.n > 0 ? SMS_BYTES_MAX : MESSAGE_BYTES_MAX;
+    struct str_pair *attributes = arena_alloc_array(at->arena, n + 1, sizeof *attributes);
     struct buf b = { 0 };
+    for (size_t i = 0; i < n; i++) {
+        attributes[i].key = field(r, "attributes", c->attributes.v[i].key);
+        attributes[i].value = field(r, "attributes", c->attributes.v[i].value);
+    }
+    struct str topic = field(r, "topic_arn", c->topic_arn), phone = field(r, "phone_number", c->phone_number);
+    struct str target = field(r, "target_arn", c->target_arn), message = field(r, "message", c->message);
+    if (!utf8_valid(message))
+        return STR_EMPTY;
+    if (message.n > limit)
+        attributes[n++] = (struct str_pair){ STR("truncated"), STR("true") };
     http_form_add(&b, "Action", STR("Publish"));
-    http_form_add(&b, "Message", p->message);
-    write_attributes(&b, p->attributes, p->attributes_count);
-    if (c->topic_arn.n > 0 && str_ends(p->topic, STR(".fifo"))) {
+    http_form_add(&b, "Message", str_sub(message, 0, limit));
+    write_attributes(at->arena, &b, attributes, n);
+    if (str_ends(topic, STR(".fifo"))) {
         http_form_add(&b, "MessageDeduplicationId", send_group_id(at));
         http_form_add(&b, "MessageGroupId", send_group_id(at));
     }
     if (c->phone_number.n > 0)
-        http_form_add(&b, "PhoneNumber", p->phone);
+        http_form_add(&b, "PhoneNumber", phone);
     if (c->subject.n > 0)
-        http_form_add(&b, "Subject", p->subject);
+        http_form_add(&b, "Subject", field(r, "subject", c->subject));
     if (c->target_arn.n > 0)
-        http_form_add(&b, "TargetArn", p->target);
+        http_form_add(&b, "TargetArn", target);
     if (c->topic_arn.n > 0)
-        http_form_add(&b, "TopicArn", p->topic);
+        http_form_add(&b, "TopicArn", topic);
     http_form_add(&b, "Version", STR("2010-03-31"));
     return arena_str_take(at->arena, &b);
 }
 
+/* ---- what the credentials may know ---- */
+
+static struct str environment(void *arg, const char *name)
+{
+    const struct send_attempt *at = arg;
+    return at->env->environment ? at->env->environment(name) : STR_EMPTY;
+}
+
+static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
+{
+    return send_read_file(arg, path, false, text, err);
+}
+
+static struct str recall(void *arg, struct str key)
+{
+    const struct send_attempt *at = arg;
+    return send_cache_get(at->cache, key, at->now, CACHE_AGE_MS);
+}
+
+static void remember(void *arg, struct str key, struct str value)
+{
+    const struct send_attempt *at = arg;
+    send_cache_put(at->cache, key, value, at->now);
+}
+
 /* ---- the attempt ---- */
 
-static enum send_verdict publish(struct send_attempt *at, struct send_request *next, struct send_error *why)
+/* SEND_DONE: all is there but the credentials. */
+static enum send_verdict prepare(struct send_attempt *at, const struct aws_world *w, struct send_error *why)
 {
-    const struct memory *m = at->memory;
-    at->state = STATE_PUBLISH;
-    return send_aws_post(&m->credentials, at, "sns", m->endpoint, m->body, next, why);
-}
-
-static bool build_endpoint(struct send_attempt *at, const struct sns_config *c, struct send_render *r,
-                           struct send_error *why)
-{
-    struct memory *m = at->memory;
-    struct aws_world w = send_aws_world(at);
-    struct str url;
-    if (!field(r, "api_url", c->api_url, &url, why))
-        return false;
-    m->credentials.region = aws_region(&w, c->sigv4.region);
-    if (m->credentials.region.n == 0) {
-        send_retry(why, SEND_REASON_OTHER, "region not configured in sns.sigv4.region or in default credentials chain");
-        return false;
-    }
-    if (url.n == 0)
-        url = aws_endpoint(&w, "SNS");
-    if (url.n == 0)
-        url = arena_printf(at->arena, "https://sns.%.*s.amazonaws.com%s", STR_ARG(m->credentials.region),
-                           str_starts(m->credentials.region, STR("cn-")) ? ".cn" : "");
-    m->endpoint = aws_url(at->arena, url);
-    return true;
-}
-
-static enum send_verdict start(struct send_attempt *at, const struct sns_config *c, struct send_request *next,
-                               struct send_error *why)
-{
+    const struct sns_config *c = at->config;
     struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
     struct send_render r;
-    struct publish p = { 0 };
-    m->credentials = (struct aws_credentials){ .config = &c->sigv4, .http = c->common.http_config };
     send_render_init(&r, at, 0);
-    if (!build_endpoint(at, c, &r, why) || !render_publish(at, c, &r, &p, why))
-        return SEND_RETRY;
-    m->body = build_body(at, c, &p);
+    struct str url = field(&r, "api_url", c->api_url), region = aws_region(w, c->sigv4.region);
+    if (!r.failed && region.n == 0)
+        return send_retry(why, SEND_REASON_OTHER,
+                          "region not configured in sns.sigv4.region or in default credentials chain");
+    m->body = build_body(at, c, &r);
+    if (r.failed)
+        return send_retry(why, SEND_REASON_CLIENT, "%s", r.err.text);
+    if (m->body.n == 0)
+        return send_retry(why, SEND_REASON_OTHER, "non utf8 encoded message string");
+    url = url.n > 0 ? url : aws_endpoint(w, "SNS");
+    m->endpoint = aws_url(at->arena, url.n > 0 ? url : aws_service_url(w, "sns", region));
+    m->credentials = (struct aws_credentials){ .config = &c->sigv4, .http = c->common.http_config, .region = region };
     at->state = STATE_CREDENTIALS;
-    return send_aws_start(&m->credentials, at, next, why);
+    return SEND_DONE;
+}
+
+static enum send_verdict judge(const struct send_response *res, struct send_error *why)
+{
+    return send_check_status(res, 0, aws_element(res->body, "Message"), why);
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
                               struct send_error *why)
 {
-    const struct sns_config *c = at->config;
-    struct memory *m = at->memory;
-    enum send_verdict verdict;
+    const struct aws_world w = { at->arena, at->now, at, environment, read_file, recall, remember };
+    struct aws_request q;
+    struct err err = { 0 };
     if (res && at->state == STATE_PUBLISH)
-        return res->arrived ? send_check_status(res, 0, aws_element(res->body, "Message"), why)
-                            : send_no_answer(res, why, NULL, 0);
-    verdict = res ? send_aws_answer(&m->credentials, at, res, next, why) : start(at, c, next, why);
-    return verdict == SEND_DONE ? publish(at, next, why) : verdict;
+        return judge(res, why);
+    if (!res && prepare(at, &w, why) != SEND_DONE)
+        return SEND_RETRY;
+    struct memory *m = at->memory;
+    struct aws_credentials *c = &m->credentials;
+    enum aws_step step =
+        res ? aws_credentials_answer(c, &w, &(struct aws_answer){ res->arrived, res->status, res->body, res->err }, &q,
+                                     &err)
+            : aws_credentials_start(c, &w, &q, &err);
+    if (res && step == AWS_REFUSED) {
+        (void)judge(res, why);
+        return SEND_RETRY;
+    }
+    if (step == AWS_DONE) {
+        at->state = STATE_PUBLISH;
+        step = aws_signed_post(&w, &c->value, c->region, "sns", c->http, m->endpoint, m->body, &q, &err) ? AWS_ASK
+                                                                                                         : AWS_FAILED;
+    }
+    if (step != AWS_ASK)
+        return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
+    *next = (struct send_request){
+        .method = q.method, .url = q.url, .body = q.body, .http = q.http, .timeout_ms = q.timeout_ms
+    };
+    for (size_t i = 0; i < q.headers_count; i++)
+        send_header(next, q.headers[i].name, q.headers[i].value);
+    return SEND_REQUEST;
 }
 
 const struct receiver_row sns_row = {

@@ -78,79 +78,38 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     "Alertmanager notification could not be sent: message length exceeds Telegram limits.\n"       \
     "\t\t\tPlease check the template used for producing the message content."
 
-static enum send_verdict judge_error(struct send_error *why, int64_t code, struct str description, bool retry_after)
+static bool is_there(struct json_reader *r, void *flag)
 {
-    enum send_reason reason = send_status_reason(code > 0 && code < 1000 ? (int)code : 0);
-    if (retry_after)
-        reason = SEND_REASON_RATE_LIMITED;
-    return send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description), (long long)code);
-}
-
-static bool read_parameters(struct json_reader *r, bool *retry_after)
-{
-    struct str key;
-    if (jr_peek(r) != JR_OBJECT)
-        return jr_skip(r);
-    bool ok = jr_object(r);
-    while (ok && jr_member(r, &key)) {
-        *retry_after |= str_eq(key, STR("retry_after"));
-        ok = jr_skip(r);
-    }
-    return ok;
+    *(bool *)flag = true;
+    return jr_skip(r);
 }
 
 /* Success is what the answer says, whatever its status. */
 static enum send_verdict judge(struct send_attempt *at, const struct send_response *res, struct send_error *why)
 {
-    struct json_reader r;
-    struct str key, description = STR_EMPTY;
+    struct str description = STR_EMPTY;
     struct err err = { 0 };
     bool done = false, retry_after = false;
     int64_t code = 0;
-    json_reader_init(&r, res->body, at->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        if (str_eq(key, STR("ok")) && jr_peek(&r) == JR_BOOL)
-            ok = jr_bool(&r, &done);
-        else if (str_eq(key, STR("error_code")) && jr_peek(&r) == JR_NUMBER)
-            ok = jr_i64(&r, &code);
-        else if (str_eq(key, STR("description")) && jr_peek(&r) == JR_STRING)
-            ok = jr_str(&r, &description);
-        else if (str_eq(key, STR("parameters")))
-            ok = read_parameters(&r, &retry_after);
-        else
-            ok = jr_skip(&r);
-    }
-    if (!jr_finish(&r, &err))
+    const struct json_member parameters[] = { { "retry_after", .read = is_there, .into = &retry_after }, { 0 } };
+    const struct json_member members[] = { { "ok", .flag = &done },
+                                           { "error_code", .number = &code },
+                                           { "description", .text = &description },
+                                           { "parameters", .inner = parameters },
+                                           { 0 } };
+    if (!members_parse(at->arena, res->body, members, MEMBERS_LENIENT, &err))
         return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
-    return done ? SEND_DONE : judge_error(why, code, description, retry_after);
+    enum send_reason reason = send_status_reason(retry_after ? 429 : code > 0 && code < 1000 ? (int)code : 0);
+    return done ? SEND_DONE : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description), (long long)code);
 }
 
-static bool bot_token(struct send_attempt *at, const struct telegram_config *c, struct str *token, struct send_error *why)
+/* A file wins over what is configured. */
+static bool read_file(struct send_attempt *at, struct str file, struct str *text, struct send_error *why)
 {
     struct err err = { 0 };
-    *token = c->bot_token;
-    if (c->bot_token_file.n == 0 || send_read_file(at, c->bot_token_file, true, token, &err))
+    if (file.n == 0 || send_read_file(at, file, true, text, &err))
         return true;
-    send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(c->bot_token_file), err.text);
-    return false;
-}
-
-static bool chat_id(struct send_attempt *at, const struct telegram_config *c, int64_t *id, struct send_error *why)
-{
-    struct err err = { 0 };
-    struct str text;
-    *id = c->chat_id;
-    if (c->chat_id_file.n == 0)
-        return true;
-    if (!send_read_file(at, c->chat_id_file, true, &text, &err)) {
-        send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(c->chat_id_file), err.text);
-        return false;
-    }
-    if (num_parse_i64(text, 10, id))
-        return true;
-    send_retry(why, SEND_REASON_OTHER, "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
-               STR_ARG(c->chat_id_file), STR_ARG(text));
+    send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(file), err.text);
     return false;
 }
 
@@ -164,10 +123,7 @@ static struct str message(struct send_attempt *at, const struct telegram_config 
 
 static struct str build_body(struct send_attempt *at, const struct telegram_config *c, int64_t chat, struct str text)
 {
-    struct send_body b;
-    struct json_writer *w = &b.json;
-    send_body_init(&b);
-    jw_object(w);
+    struct json_writer *w = send_object(at);
     jw_kv(w, STR("chat_id"), arena_printf(at->arena, "%lld", (long long)chat));
     if (c->disable_notifications)
         jw_kv(w, STR("disable_notification"), STR("true"));
@@ -176,8 +132,7 @@ static struct str build_body(struct send_attempt *at, const struct telegram_conf
         jw_kv(w, STR("message_thread_id"), arena_printf(at->arena, "%lld", (long long)c->message_thread_id));
     jw_optional(w, STR("parse_mode"), c->parse_mode);
     jw_kv(w, STR("text"), text);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    return send_object_end(at, w);
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
@@ -189,14 +144,18 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (res)
         return judge(at, res, why);
     struct send_render r;
-    struct str token;
-    int64_t chat;
+    struct str token = c->bot_token, chat_text = STR_EMPTY;
+    int64_t chat = c->chat_id;
     send_render_init(&r, at, 0);
     struct str text = message(at, c, &r);
     if (r.failed)
         return send_template_failed(why, &r, "");
-    if (!bot_token(at, c, &token, why) || !chat_id(at, c, &chat, why))
+    if (!read_file(at, c->bot_token_file, &token, why) || !read_file(at, c->chat_id_file, &chat_text, why))
         return SEND_RETRY;
+    if (c->chat_id_file.n > 0 && !num_parse_i64(chat_text, 10, &chat))
+        return send_retry(why, SEND_REASON_OTHER,
+                          "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
+                          STR_ARG(c->chat_id_file), STR_ARG(chat_text));
     struct str api = c->api_url;
     while (api.n > 0 && api.p[api.n - 1] == '/')
         api.n--;

@@ -3,7 +3,6 @@
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
-#include <stdlib.h>
 
 /* ---- Configuration; (t): a template ---- */
 
@@ -77,15 +76,6 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define STATE_MESSAGE_RUNES_MAX 20480
 
-struct field {
-    struct str key, value;
-};
-
-static int field_order(const void *a, const void *b)
-{
-    return str_cmp(((const struct field *)a)->key, ((const struct field *)b)->key);
-}
-
 static struct str message_type(struct send_attempt *at, struct str configured)
 {
     if (!send_is_firing(at))
@@ -99,7 +89,7 @@ static struct str build_body(struct send_attempt *at, const struct victorops_con
 {
     struct str type = message_type(at, send_text(r, c->message_type));
     struct str state = send_cut_runes(at, send_text(r, c->state_message), STATE_MESSAGE_RUNES_MAX, "state_message");
-    const struct field fixed[] = {
+    const struct str_pair fixed[] = {
         { STR("message_type"), type },
         { STR("entity_id"), send_group_id(at) },
         { STR("entity_display_name"), send_text(r, c->entity_display_name) },
@@ -107,18 +97,16 @@ static struct str build_body(struct send_attempt *at, const struct victorops_con
         { STR("monitoring_tool"), send_text(r, c->monitoring_tool) },
     };
     size_t n = c->custom_fields.n + ARRAY_LEN(fixed);
-    struct field *v = arena_alloc_array(at->arena, n, sizeof *v);
+    struct str_pair *v = arena_alloc_array(at->arena, n, sizeof *v);
     memcpy(v, fixed, sizeof fixed);
     for (size_t i = 0; i < c->custom_fields.n; i++)
-        v[ARRAY_LEN(fixed) + i] = (struct field){ c->custom_fields.v[i].key, send_text(r, c->custom_fields.v[i].value) };
-    qsort(v, n, sizeof *v, field_order);
-    struct send_body b;
-    send_body_init(&b);
-    jw_object(&b.json);
+        v[ARRAY_LEN(fixed) + i] =
+            (struct str_pair){ c->custom_fields.v[i].key, send_text(r, c->custom_fields.v[i].value) };
+    str_map_sort(v, n);
+    struct json_writer *w = send_object(at);
     for (size_t i = 0; i < n; i++)
-        jw_kv(&b.json, v[i].key, v[i].value);
-    jw_object_end(&b.json);
-    return send_body_finish(&b, at->arena);
+        jw_kv(w, v[i].key, v[i].value);
+    return send_object_end(at, w);
 }
 
 /* Path text, with / kept: only what a URL cannot hold is escaped. */
@@ -134,16 +122,13 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
                               struct send_error *why)
 {
     const struct victorops_config *c = at->config;
-    struct err err = { 0 };
-    if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
     if (res)
         return send_check_status(res, 0, res->body, why);
     struct send_render r;
     struct str key = c->api_key;
     send_render_init(&r, at, 0);
-    if (key.n == 0 && !send_read_file(at, c->api_key_file, true, &key, &err))
-        return send_fail(why, SEND_REASON_OTHER, "failed to read API key from file: %s", err.text);
+    if (!send_secret(at, &key, c->api_key_file, true, "failed to read API key from file", why))
+        return SEND_FAIL;
     struct str routing_key = send_text(&r, c->routing_key);
     if (r.failed)
         return send_template_failed(why, &r, "templating error: ");

@@ -45,8 +45,6 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
                               struct send_error *why)
 {
     const struct webex_config *c = at->config;
-    if (res && !res->arrived)
-        return send_no_answer(res, why, NULL, 0);
     if (res)
         return send_check_status(res, 0, res->body, why);
     struct send_render r;
@@ -54,14 +52,11 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct str markdown = send_text(&r, c->message);
     if (r.failed)
         return send_template_failed(why, &r, "");
-    struct send_body b;
-    send_body_init(&b);
-    jw_object(&b.json);
-    jw_kv(&b.json, STR("markdown"), send_cut_bytes(at->arena, markdown, MARKDOWN_BYTES_MAX));
+    struct json_writer *w = send_object(at);
+    jw_kv(w, STR("markdown"), send_cut_bytes(at->arena, markdown, MARKDOWN_BYTES_MAX));
     /* A failing room is not reported upstream: what came out is used. */
-    jw_optional(&b.json, STR("roomId"), send_text(&r, c->room_id));
-    jw_object_end(&b.json);
-    send_post_json(at, next, c->api_url, send_body_finish(&b, at->arena));
+    jw_optional(w, STR("roomId"), send_text(&r, c->room_id));
+    send_post_json(at, next, c->api_url, send_object_end(at, w));
     return SEND_REQUEST;
 }
 

@@ -26,15 +26,9 @@ static bool url_read(struct binding *b, struct str text, void *out, struct err *
     return http_url_check(b->arena, text, &checked, err) || err_wrap(err, "invalid URL");
 }
 
-static void url_emit(struct yaml_emitter *e, const void *value)
-{
-    yaml_emit_str(e, *(const struct str *)value);
-}
-
 static const struct bind_scalar url_scalar = {
     .size = sizeof(struct str),
     .parse = url_read,
-    .emit = url_emit,
 };
 
 static const struct bind fields[] = {
@@ -62,50 +56,17 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 /* ---- Sending ---- */
 
-static void standard_body(struct send_body *b, const struct send_render *r, const struct notification *n)
+static bool build_body(struct send_render *r, const struct webhook_config *c, struct str *body, struct err *err)
 {
-    struct json_writer *w = &b->json;
-    jw_object(w);
-    send_data_members(w, r, n);
-    jw_kv(w, STR("version"), STR("4"));
-    jw_kv(w, STR("groupKey"), n->group_key);
-    jw_key(w, STR("truncatedAlerts"));
-    jw_u64(w, n->alerts_count - r->data.alerts_count);
-    jw_object_end(w);
-}
-
-static bool build_body(struct send_attempt *at, const struct webhook_config *c, struct send_render *r, struct str *body,
-                       struct send_error *why)
-{
-    struct send_body b;
-    struct err err = { 0 };
-    send_body_init(&b);
     if (!c->payload) {
-        standard_body(&b, r, at->n);
-    } else if (!send_tree_json(r, c->payload, &b.json, &err)) {
-        send_body_drop(&b);
-        send_fail(why, SEND_REASON_OTHER, "failed to render custom payload: %s", err.text);
-        return false;
+        *body = send_data_body(r, "4", r->at->n->alerts_count - r->data.alerts_count);
+        return true;
     }
-    *body = send_body_finish(&b, at->arena);
-    return true;
-}
-
-static bool build_url(struct send_attempt *at, const struct webhook_config *c, struct send_render *r, struct str *url,
-                      struct send_error *why)
-{
-    struct err err = { 0 };
-    struct str text = c->url;
-    if (text.n == 0 && !send_read_file(at, c->url_file, true, &text, &err)) {
-        send_fail(why, SEND_REASON_OTHER, "read url_file: %s", err.text);
-        return false;
-    }
-    *url = send_text(r, text);
-    if (r->failed)
-        send_template_failed(why, r, "failed to template webhook URL: ");
-    else if (url->n == 0)
-        send_fail(why, SEND_REASON_OTHER, "webhook URL is empty after templating");
-    return !r->failed && url->n > 0;
+    struct json_writer *w = send_json(r->at);
+    bool ok = send_tree_json(r, c->payload, w, err);
+    buf_byte(w->out, '\n');
+    *body = send_json_take(r->at, w);
+    return ok;
 }
 
 static enum send_verdict step(struct send_attempt *at, const struct send_response *res, struct send_request *next,
@@ -117,10 +78,18 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (res)
         return send_check_status(res, 0, res->body, why);
     struct send_render r;
-    struct str url, body;
+    struct str url = c->url, body;
+    struct err err = { 0 };
     send_render_init(&r, at, c->max_alerts > SIZE_MAX ? SIZE_MAX : (size_t)c->max_alerts);
-    if (!build_body(at, c, &r, &body, why) || !build_url(at, c, &r, &url, why))
+    if (!build_body(&r, c, &body, &err))
+        return send_fail(why, SEND_REASON_OTHER, "failed to render custom payload: %s", err.text);
+    if (!send_secret(at, &url, c->url_file, true, "read url_file", why))
         return SEND_FAIL;
+    url = send_text(&r, url);
+    if (r.failed)
+        return send_template_failed(why, &r, "failed to template webhook URL: ");
+    if (url.n == 0)
+        return send_fail(why, SEND_REASON_OTHER, "webhook URL is empty after templating");
     send_post_json(at, next, url, body);
     next->timeout_ms = c->timeout_ns / 1000000;
     next->secret_url = true;

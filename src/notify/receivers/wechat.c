@@ -1,6 +1,5 @@
 /* WeChat: a token that lasts two hours, then the message. */
 #include "http/url.h"
-#include "json/reader.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
@@ -85,35 +84,20 @@ struct answer {
 
 static bool read_answer(struct send_attempt *at, struct str body, struct answer *out, struct err *err)
 {
-    struct json_reader r;
-    struct str key;
-    json_reader_init(&r, body, at->arena);
-    bool ok = jr_object(&r);
-    while (ok && jr_member(&r, &key)) {
-        if (str_eq_nocase(key, STR("access_token")))
-            ok = jr_str(&r, &out->token);
-        else if (str_eq_nocase(key, STR("errcode")))
-            ok = jr_i64(&r, &out->code);
-        else if (str_eq_nocase(key, STR("errmsg")) || str_eq_nocase(key, STR("error")))
-            ok = jr_str(&r, &out->message);
-        else
-            ok = jr_skip(&r);
-    }
-    return jr_finish(&r, err);
-}
-
-static void parameter(struct buf *b, const char *name, struct str value)
-{
-    buf_c(b, name);
-    http_query_escape(b, value);
+    const struct json_member members[] = { { "access_token", .text = &out->token },
+                                           { "errcode", .number = &out->code },
+                                           { "errmsg", .text = &out->message },
+                                           { "error", .text = &out->message },
+                                           { 0 } };
+    return members_parse(at->arena, body, members, MEMBERS_ANY_CASE, err);
 }
 
 static enum send_verdict ask_token(struct send_attempt *at, const struct wechat_config *c, struct send_request *next)
 {
     const struct memory *m = at->memory;
     struct buf b = { 0 };
-    parameter(&b, "gettoken?corpid=", m->corp_id);
-    parameter(&b, "&corpsecret=", m->secret);
+    http_form_add(&b, "gettoken?corpid", m->corp_id);
+    http_form_add(&b, "corpsecret", m->secret);
     *next = (struct send_request){ .method = STR("GET"), .url = send_url_join(at->arena, c->api_url, arena_str_take(at->arena, &b)),
                                    .http = c->common.http_config, .secret_url = true };
     at->state = STATE_TOKEN;
@@ -131,11 +115,8 @@ static void write_content(struct json_writer *w, const char *key, struct str con
 static struct str build_body(struct send_attempt *at, const struct wechat_config *c, struct send_render *r)
 {
     bool markdown = str_eq(c->message_type, STR("markdown"));
-    struct send_body b;
-    struct json_writer *w = &b.json;
     struct str content = send_text(r, c->message);
-    send_body_init(&b);
-    jw_object(w);
+    struct json_writer *w = send_object(at);
     write_content(w, "text", markdown ? STR_EMPTY : content);
     jw_optional(w, STR("touser"), send_text(r, c->to_user));
     jw_optional(w, STR("toparty"), send_text(r, c->to_party));
@@ -144,8 +125,7 @@ static struct str build_body(struct send_attempt *at, const struct wechat_config
     jw_kv(w, STR("safe"), STR("0"));
     jw_kv(w, STR("msgtype"), c->message_type);
     write_content(w, "markdown", markdown ? content : STR_EMPTY);
-    jw_object_end(w);
-    return send_body_finish(&b, at->arena);
+    return send_object_end(at, w);
 }
 
 static enum send_verdict send_message(struct send_attempt *at, const struct wechat_config *c, struct str token,
@@ -156,7 +136,7 @@ static enum send_verdict send_message(struct send_attempt *at, const struct wech
     struct str body = build_body(at, c, &m->render);
     if (m->render.failed)
         return send_template_failed(why, &m->render, "");
-    parameter(&b, "message/send?access_token=", token);
+    http_form_add(&b, "message/send?access_token", token);
     send_post_json(at, next, send_url_join(at->arena, c->api_url, arena_str_take(at->arena, &b)), body);
     next->secret_url = true;
     at->state = STATE_MESSAGE;
@@ -167,18 +147,16 @@ static enum send_verdict send_message(struct send_attempt *at, const struct wech
 static enum send_verdict start(struct send_attempt *at, const struct wechat_config *c, struct send_request *next,
                                struct send_error *why)
 {
-    struct memory *m = ARENA_NEW(at->arena, struct memory);
-    struct err err = { 0 };
+    struct memory *m = at->memory = ARENA_NEW(at->arena, struct memory);
     struct str secret = c->api_secret;
-    at->memory = m;
     send_render_init(&m->render, at, 0);
     m->cache_key = arena_printf(at->arena, "wechat\n%p\n%.*s\n%.*s\n%.*s\n%.*s", at->config, STR_ARG(c->api_url),
                                 STR_ARG(c->corp_id), STR_ARG(c->api_secret), STR_ARG(c->api_secret_file));
     struct str token = send_cache_get(at->cache, m->cache_key, at->now, TOKEN_AGE_MS);
     if (token.n > 0)
         return send_message(at, c, arena_str(at->arena, token), next, why);
-    if (secret.n == 0 && !send_read_file(at, c->api_secret_file, true, &secret, &err))
-        return send_fail(why, SEND_REASON_OTHER, "read api_secret_file: %s", err.text);
+    if (!send_secret(at, &secret, c->api_secret_file, true, "read api_secret_file", why))
+        return SEND_FAIL;
     m->secret = send_text(&m->render, secret);
     m->corp_id = send_text(&m->render, c->corp_id);
     if (m->render.failed)

@@ -145,19 +145,18 @@ static void check_tree(const char *yaml, const char *want)
     struct drive d;
     struct yaml_doc doc;
     struct send_render r;
-    struct send_body body;
     struct err err = { 0 };
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
     assert_true(yaml_parse(&doc, str_c(yaml), &err));
     send_render_init(&r, &d.at, 0);
-    send_body_init(&body);
-    bool ok = send_tree_json(&r, doc.root, &body.json, &err);
+    struct json_writer *w = send_json(&d.at);
+    bool ok = send_tree_json(&r, doc.root, w, &err);
+    buf_byte(w->out, '\n');
+    struct str body = send_json_take(&d.at, w);
     if (ok)
-        assert_str(send_body_finish(&body, &d.arena), want);
+        assert_str(body, want);
     else
         assert_string_equal(err.text, want);
-    if (!ok)
-        send_body_drop(&body);
     yaml_doc_deinit(&doc);
     drive_end(&d);
 }
