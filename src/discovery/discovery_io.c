@@ -2,6 +2,7 @@
  * under way.
  *
  * After every event of a mechanism, and never inside one, its notes are acted on by settle(). */
+#include "base/bytes.h"
 #include "base/mem.h"
 #include "discovery/discovery.h"
 #include "discovery/manager_int.h"
@@ -13,6 +14,7 @@
 #include "io/tcp.h"
 #include "io/udp.h"
 
+#include <sys/queue.h>
 #include <unistd.h>
 
 #define SETTLE_MS_USUAL 5000
@@ -22,7 +24,7 @@ struct flight {
     struct discovery *d;
     struct provider *p;
     struct ask *ask;
-    struct flight *prev, *next; /* of its provider */
+    LIST_ENTRY(flight) link; /* of its provider */
     struct http_call call;
     struct udp *udp;
     struct tcp *tcp;
@@ -32,7 +34,7 @@ struct flight {
 struct runner { /* provider.edge */
     struct discovery *d;
     struct provider *p;
-    struct flight *flights;
+    LIST_HEAD(, flight) flights;
     struct loop_timer timer;
 };
 struct discovery {
@@ -59,18 +61,12 @@ static struct mechanism *enter(struct provider *p)
 
 static void end_flight(struct flight *f)
 {
-    struct runner *r = f->p->edge;
     http_client_cancel(f->d->http, &f->call);
     udp_close(f->udp);
     tcp_free(f->tcp);
     folder_watch_free(f->folder);
     loop_timer_stop(f->d->options.loop, &f->timeout);
-    if (f->prev)
-        f->prev->next = f->next;
-    else
-        r->flights = f->next;
-    if (f->next)
-        f->next->prev = f->prev;
+    LIST_REMOVE(f, link);
     f->ask->flight = NULL;
     mem_free(f);
 }
@@ -183,7 +179,7 @@ static void tcp_data(void *arg, struct str bytes)
     buf_str(b, bytes);
     if (b->n < 2)
         return;
-    size_t n = (size_t)(uint8_t)b->p[0] << 8 | (uint8_t)b->p[1];
+    size_t n = get_be16(b->p);
     if (b->n < n + 2)
         return;
     buf_erase_front(b, 2);
@@ -250,10 +246,8 @@ static void take_off(struct provider *p, struct ask *a)
     struct runner *r = p->edge;
     struct flight *f = MEM_NEW(struct flight);
     struct err err = { 0 };
-    *f = (struct flight){ .d = r->d, .p = p, .ask = a, .next = r->flights };
-    if (f->next)
-        f->next->prev = f;
-    r->flights = f;
+    *f = (struct flight){ .d = r->d, .p = p, .ask = a };
+    LIST_INSERT_HEAD(&r->flights, f, link);
     a->flight = f;
     f->timeout = (struct loop_timer){ .fire = timed_out, .arg = f };
     switch (a->kind) {
@@ -287,13 +281,12 @@ static void land(struct provider *p)
     }
 }
 
-static void arm_tell(struct discovery *d)
+static void arm(struct discovery *d, struct loop_timer *timer, mono_ms at)
 {
-    mono_ms at = manager_deadline(&d->manager);
     if (at.ms == MONO_NEVER.ms)
-        loop_timer_stop(d->options.loop, &d->tell);
+        loop_timer_stop(d->options.loop, timer);
     else
-        loop_timer_at(d->options.loop, &d->tell, at);
+        loop_timer_at(d->options.loop, timer, at);
 }
 
 static void settle(struct provider *p)
@@ -312,13 +305,10 @@ static void settle(struct provider *p)
         a->next = NULL;
         take_off(p, a);
     }
-    if (m->wake.ms == MONO_NEVER.ms)
-        loop_timer_stop(r->d->options.loop, &r->timer);
-    else
-        loop_timer_at(r->d->options.loop, &r->timer, m->wake);
+    arm(r->d, &r->timer, m->wake);
     if (m->changed || m->received) {
         manager_heard(&r->d->manager, p, m->now);
-        arm_tell(r->d);
+        arm(r->d, &r->d->tell, manager_deadline(&r->d->manager));
     }
 }
 
@@ -350,7 +340,7 @@ static void stop_provider(struct discovery *d, struct provider *p)
     if (r) {
         mechanism_stop(p->m);
         land(p);
-        ASSERT(!r->flights);
+        ASSERT(LIST_EMPTY(&r->flights));
         loop_timer_stop(d->options.loop, &r->timer);
         mem_free(r);
     }
@@ -362,7 +352,7 @@ static void tell(void *arg)
     struct discovery *d = arg;
     manager_tell(&d->manager, loop_now(d->options.loop), (double)wire_time_to_ms(clock_wall()) / 1e3, d->options.updated,
                  d->options.arg);
-    arm_tell(d);
+    arm(d, &d->tell, manager_deadline(&d->manager));
 }
 
 struct discovery *discovery_new(const struct discovery_options *options)
@@ -392,7 +382,7 @@ void discovery_apply(struct discovery *d, const struct discovery_consumer *consu
         else if (!p->started)
             start_provider(d, p);
     }
-    arm_tell(d);
+    arm(d, &d->tell, manager_deadline(&d->manager));
 }
 
 void discovery_free(struct discovery *d)

@@ -40,6 +40,8 @@ const struct target_group *group_draft_finish(struct group_draft *g, struct err 
 
 /* ---- Labels ---- */
 
+#define LABELS_USUAL 16
+
 static void put(struct label_draft *l, struct str name, struct str value)
 {
     struct group_draft *g = l->group;
@@ -50,14 +52,7 @@ static void put(struct label_draft *l, struct str name, struct str value)
         g->overflow = true;
         return;
     }
-    if (l->n == l->capacity) {
-        size_t capacity = l->capacity ? 2 * l->capacity : 16;
-        struct label *grown = arena_alloc_array(g->arena, capacity, sizeof *grown);
-        if (l->n)
-            memcpy(grown, l->v, l->n * sizeof *grown);
-        l->v = grown;
-        l->capacity = capacity;
-    }
+    ARENA_RESERVE(g->arena, l->v, l->capacity, l->n < LABELS_USUAL ? LABELS_USUAL : l->n + 1);
     l->v[l->n++] = (struct label){ name, value };
 }
 

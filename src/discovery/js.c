@@ -3,6 +3,7 @@
 #include "base/buf.h"
 #include "base/num.h"
 #include "base/utf8.h"
+#include "json/writer.h"
 
 #define TREE_BYTES_MAX ((size_t)512 << 20)
 
@@ -68,6 +69,28 @@ const json_t *js_at(const json_t *object, const char *path)
     while (object && rest.n && str_split(&rest, '.', &name))
         object = json_object_getn(object, name.p, name.n);
     return object;
+}
+
+const json_t *js_get(const json_t *object, struct str key)
+{
+    return key.n ? json_object_getn(object, key.p, key.n) : NULL;
+}
+
+const json_t *js_find(const json_t *array, const char *key, struct str text)
+{
+    for (size_t i = 0; i < json_array_size(array); i++)
+        if (str_eq(js_str(json_array_get(array, i), key), text))
+            return json_array_get(array, i);
+    return NULL;
+}
+
+const char *js_quote(struct arena *a, struct str text)
+{
+    struct buf b = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &b);
+    jw_str(&w, text);
+    return arena_str_take(a, &b).p;
 }
 
 struct str js_any(struct arena *a, const json_t *value)

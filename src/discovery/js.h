@@ -26,6 +26,11 @@ struct str js_any(struct arena *a, const json_t *value);
 /* xml_to_json() shows a list of one as the one: whatever is no array counts as one element. */
 size_t js_count(const json_t *list); /* 0 if it is not there */
 const json_t *js_item(const json_t *list, size_t i);
+const json_t *js_get(const json_t *object, struct str key);
+/* The first element whose member `key` is this text; NULL if there is none. */
+const json_t *js_find(const json_t *array, const char *key, struct str text);
+const char *js_quote(struct arena *a, struct str text); /* as a string of JSON, for bodies of requests */
+
 /* ",a,b,": the texts of an array between separators, as tags are shown; empty if there are none. */
 struct str js_tags(struct arena *a, const json_t *array, struct str separator);
 

@@ -2,11 +2,13 @@
 
 #include "base/num.h"
 #include "http/url.h"
+#include "json/xml.h"
 
 #define HEADERS_MAX       8
 #define EXPLANATION_BYTES 300
 
 struct fetched {
+    const struct list_form *form;
     json_t *items; /* array; the look's */
     size_t answer; /* its place in the round */
     int64_t page;
@@ -18,6 +20,8 @@ struct lists {
     struct fetched *v;
     size_t n;
     bool under_way;
+    struct list_query *added; /* by the last step of a walk */
+    size_t added_count, added_capacity, step;
 };
 
 static struct lists *of(struct refresh *r)
@@ -40,6 +44,15 @@ const json_t *lists_items(const struct refresh *r, size_t i)
     return r->lists->v[i].items;
 }
 
+json_t *lists_all(struct refresh *r, const struct list_form *form)
+{
+    json_t *all = refresh_own(r, json_array());
+    for (size_t i = 0; i < r->lists->n; i++)
+        if (r->lists->v[i].form == form)
+            json_array_extend(all, r->lists->v[i].items);
+    return all;
+}
+
 /* `next` is a URL, or what form->ask takes. */
 static bool ask(struct refresh *r, const struct list_query *q, struct fetched *f, struct str next, size_t *asked, struct err *err)
 {
@@ -52,16 +65,6 @@ static bool ask(struct refresh *r, const struct list_query *q, struct fetched *f
     for (size_t i = 0; i < l->headers_count; i++)
         ask_header(a, l->headers[i].name.p, l->headers[i].value);
     return true;
-}
-
-/* The URL with one parameter more. */
-static struct str with_parameter(struct refresh *r, struct str url, const char *name, struct str value)
-{
-    struct buf b = { 0 };
-    buf_str(&b, url);
-    buf_printf(&b, "%c%s=", str_find_byte(url, '?') == STR_NPOS ? '?' : '&', name);
-    http_query_escape(&b, value);
-    return arena_str_take(r->arena, &b);
 }
 
 /* Path and query of `next` at the host of `first`: credentials go where the configuration says. */
@@ -79,40 +82,30 @@ static struct str at_the_same_host(struct refresh *r, struct str first, struct s
     return arena_str_take(r->arena, &text);
 }
 
-static struct str linked(const json_t *links, const char *rel)
-{
-    for (size_t i = 0; i < json_array_size(links); i++)
-        if (str_eq(js_str(json_array_get(links, i), "rel"), str_c(rel)))
-            return js_str(json_array_get(links, i), "href");
-    return STR_EMPTY;
-}
-
 /* Empty: this was the last page. */
 static struct str next_page(struct refresh *r, const struct list_query *q, struct fetched *f, const json_t *answer, size_t got)
 {
     const struct list_form *form = q->form;
+    struct str number = arena_printf(r->arena, "%lld", (long long)++f->page);
     if (form->pages) {
-        const json_t *pages = js_at(answer, form->pages);
-        f->page++;
-        return json_is_integer(pages) && f->page <= json_integer_value(pages)
-                   ? with_parameter(r, q->url, form->parameter, arena_printf(r->arena, "%lld", (long long)f->page))
-                   : STR_EMPTY;
+        bool more = f->page <= json_integer_value(js_at(answer, form->pages));
+        return more ? refresh_url_with(r, q->url, form->parameter, number) : STR_EMPTY;
     }
     if (form->count) {
         const json_t *count = js_at(answer, form->count);
         int64_t all = json_integer_value(count);
         if (!count)
             (void)!num_parse_i64(answer_header(&r->answers[f->answer]->answer, STR("X-Total-Count")), 10, &all);
-        f->page++;
-        return got && (int64_t)json_array_size(f->items) < all
-                   ? with_parameter(r, q->url, form->parameter, arena_printf(r->arena, "%lld", (long long)f->page))
-                   : STR_EMPTY;
+        bool more = got && (int64_t)json_array_size(f->items) < all;
+        return more ? refresh_url_with(r, q->url, form->parameter, number) : STR_EMPTY;
     }
     const json_t *next = form->next ? js_at(answer, form->next) : NULL;
-    struct str text = form->header ? arena_str(r->arena, answer_header(&r->answers[f->answer]->answer, str_c(form->header))) : form->rel ? linked(next, form->rel) : js_scalar(r->arena, next);
+    struct str text = form->rel ? js_str(js_find(next, "rel", str_c(form->rel)), "href") : js_scalar(r->arena, next);
+    if (form->header)
+        text = arena_str(r->arena, answer_header(&r->answers[f->answer]->answer, str_c(form->header)));
     if (text.n == 0 || form->ask)
         return text;
-    return form->parameter ? with_parameter(r, q->url, form->parameter, text) : at_the_same_host(r, q->url, text);
+    return form->parameter ? refresh_url_with(r, q->url, form->parameter, text) : at_the_same_host(r, q->url, text);
 }
 
 /* Clouds say in the body why they refuse. */
@@ -123,11 +116,17 @@ static bool explain(const struct answer *a, struct err *err)
     return a->status == 200 || !a->arrived || body.n == 0 ? false : err_set(err, status.code, "%s: %.*s", status.text, STR_ARG(body));
 }
 
+static const json_t *xml_as_json(struct refresh *r, size_t i, struct err *err)
+{
+    const struct xml_node *top = refresh_xml(r, i, err);
+    return top ? refresh_own(r, xml_to_json(top)) : NULL;
+}
+
 static bool take(struct refresh *r, const struct list_query *q, struct fetched *f, size_t *asked, struct err *err)
 {
     if (q->may_be_missing && r->answers[f->answer]->answer.status == 404)
         return true;
-    const json_t *answer = (q->form->xml ? refresh_xml : refresh_json)(r, f->answer, err);
+    const json_t *answer = (q->form->xml ? xml_as_json : refresh_json)(r, f->answer, err);
     const json_t *items = q->form->items ? js_at(answer, q->form->items) : answer;
     if (!answer)
         return explain(&r->answers[f->answer]->answer, err);
@@ -149,7 +148,7 @@ enum refresh_next lists_fetch(struct refresh *r, const struct list_query *querie
         l->n = n;
         l->v = arena_alloc_array(r->arena, n, sizeof *l->v);
         for (size_t i = 0; i < n; i++) {
-            l->v[i] = (struct fetched){ .items = refresh_new_array(r), .page = 1 };
+            l->v[i] = (struct fetched){ .form = queries[i].form, .items = refresh_own(r, json_array()), .page = 1 };
             if (!ask(r, &queries[i], &l->v[i], queries[i].form->ask ? STR_EMPTY : queries[i].url, &asked, err))
                 return REFRESH_FAILED;
         }
@@ -164,4 +163,31 @@ enum refresh_next lists_fetch(struct refresh *r, const struct list_query *querie
     }
     l->under_way = asked != 0;
     return asked ? REFRESH_ASK : REFRESH_DONE;
+}
+
+enum refresh_next lists_each(struct refresh *r, const struct list_query *lists, size_t n,
+                             void (*put)(struct refresh *r, const json_t *item), struct err *err)
+{
+    enum refresh_next next = lists_fetch(r, lists, n, err);
+    for (size_t i = 0; next == REFRESH_DONE && i < json_array_size(lists_items(r, 0)); i++)
+        put(r, json_array_get(lists_items(r, 0), i));
+    return next;
+}
+
+void lists_add(struct refresh *r, struct list_query q)
+{
+    struct lists *l = r->lists;
+    ARENA_RESERVE(r->arena, l->added, l->added_capacity, l->added_count + 1);
+    l->added[l->added_count++] = q;
+}
+
+enum refresh_next lists_walk(struct refresh *r, lists_step *const *steps, struct err *err)
+{
+    for (struct lists *l = of(r); r->err.code == ERR_NONE; steps[l->step++](r)) {
+        enum refresh_next next = lists_fetch(r, l->added, l->added_count, err);
+        if (next != REFRESH_DONE || !steps[l->step])
+            return next;
+        l->added_count = 0;
+    }
+    return REFRESH_FAILED;
 }

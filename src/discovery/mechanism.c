@@ -24,6 +24,13 @@ void ask_header(struct ask *a, const char *name, struct str value)
     a->headers[a->headers_count++] = (struct http_header){ str_c(name), arena_str(&a->arena, value) };
 }
 
+void ask_post(struct ask *a, const char *content_type, struct str body)
+{
+    a->method = STR("POST");
+    a->body = body;
+    ask_header(a, "Content-Type", str_c(content_type));
+}
+
 void ask_free(struct ask *a)
 {
     if (!a)
@@ -159,4 +166,22 @@ struct str world_env(const struct mechanism_world *w, const char *name)
             return str_from(pair, wanted.n + 1);
     }
     return STR_EMPTY;
+}
+
+bool world_read(const struct mechanism_world *w, struct arena *a, struct str path, size_t bytes_max, struct str *text,
+                struct err *err)
+{
+    struct buf b = { 0 };
+    bool ok = fs_read_file(w->fs, path, bytes_max, &b, err);
+    if (ok)
+        *text = arena_str(a, buf_view(&b));
+    buf_deinit(&b);
+    return ok;
+}
+
+struct str url_without_slash(struct str url)
+{
+    while (str_ends(url, STR("/")))
+        url.n--;
+    return url;
 }

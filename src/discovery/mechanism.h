@@ -56,6 +56,7 @@ struct ask {
 };
 struct ask *mechanism_ask(struct mechanism *m, enum ask_kind kind, struct str url); /* copies the url; made after this event */
 void ask_header(struct ask *a, const char *name, struct str value);                 /* copies the value */
+void ask_post(struct ask *a, const char *content_type, struct str body); /* borrows the body */
 /* An ask is the mechanism's to end: by ask_free() once it has been answered, by mechanism_drop_ask() before. */
 void ask_free(struct ask *a); /* NULL is fine */
 void mechanism_drop_ask(struct mechanism *m, struct ask *a);
@@ -112,5 +113,10 @@ void mechanism_free(struct mechanism *m); /* NULL is fine */
 void mechanism_put_group(struct mechanism *m, const struct target_group *g);
 void mechanism_drop_group(struct mechanism *m, struct str source);
 struct str world_env(const struct mechanism_world *w, const char *name); /* empty if unset */
+/* A file's text, in the arena. */
+MUST_CHECK bool world_read(const struct mechanism_world *w, struct arena *a, struct str path, size_t bytes_max,
+                           struct str *text, struct err *err);
+
+struct str url_without_slash(struct str url); /* at its end */
 
 #endif

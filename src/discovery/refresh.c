@@ -6,7 +6,6 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/num.h"
 #include "base/stopwatch.h"
 #include "discovery/js.h"
 #include "http/url.h"
@@ -82,7 +81,7 @@ static void publish(struct refresher *f)
     m->received = true;
 }
 
-static void end_look(struct refresher *f, bool ok, const struct err *err)
+static void end_look(struct refresher *f, bool ok)
 {
     struct mechanism *m = &f->m;
     struct discovery_stats *stats = m->world->stats;
@@ -95,7 +94,7 @@ static void end_look(struct refresher *f, bool ok, const struct err *err)
         publish(f);
     } else {
         counter_add_shared(failures, 1);
-        log_error("Unable to refresh target groups", LOG_ERR(err), LOG_CSTR("discovery", m->kind->name),
+        log_error("Unable to refresh target groups", LOG_ERR(&f->look.err), LOG_CSTR("discovery", m->kind->name),
                   LOG_STR("config", m->consumer));
     }
     forget_look(f);
@@ -119,16 +118,19 @@ static void run(struct refresher *f)
 {
     struct refresh *r = &f->look;
     for (;;) {
-        struct err err = { 0 };
-        enum refresh_next next = f->m.kind->refresh(r, &err);
+        r->err.code = ERR_NONE;
+        enum refresh_next next = f->m.kind->refresh(r, &r->err);
         r->round++;
         if (next != REFRESH_ASK) {
-            end_look(f, next == REFRESH_DONE, &err);
+            bool ok = next == REFRESH_DONE && (r->targets.targets_count == 0 || refresh_put(r, &r->targets, &r->err));
+            if (!ok && r->failures)
+                counter_add_shared(r->failures, 1);
+            end_look(f, ok);
             return;
         }
         if (f->asks_count > REFRESH_ASKS_MAX) {
-            err_set(&err, ERR_LIMIT, "more than %d requests are needed", REFRESH_ASKS_MAX);
-            end_look(f, false, &err);
+            err_set(&r->err, ERR_LIMIT, "more than %d requests are needed", REFRESH_ASKS_MAX);
+            end_look(f, false);
             return;
         }
         r->answers_count = f->asks_count - f->round_start;
@@ -149,6 +151,7 @@ static void look(struct mechanism *m)
     struct refresher *f = (struct refresher *)m;
     f->watch = stopwatch_start();
     f->look = (struct refresh){ .m = m, .config = m->config, .arena = &f->arena };
+    group_draft_init(&f->look.targets, &f->arena, str_c(m->kind->name));
     run(f);
 }
 
@@ -196,10 +199,29 @@ const struct mechanism_type refresh_mechanism = {
 
 /* ---- For step functions ---- */
 
-struct str refresh_seconds(struct refresh *r)
+const char *refresh_segment(struct refresh *r, struct str text)
 {
     struct buf b = { 0 };
-    num_write_f64(&b, (double)r->m->config->refresh_ms / 1e3, 'f', -1);
+    http_path_escape(&b, text);
+    return arena_str_take(r->arena, &b).p;
+}
+
+struct str refresh_url_with(struct refresh *r, struct str url, const char *name, struct str value)
+{
+    struct buf b = { 0 };
+    if (value.n == 0)
+        return url;
+    buf_str(&b, url);
+    buf_printf(&b, "%c%s=", str_find_byte(url, '?') == STR_NPOS ? '?' : '&', name);
+    http_query_escape(&b, value);
+    return arena_str_take(r->arena, &b);
+}
+
+struct str refresh_commas(struct refresh *r, struct str_list texts)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < texts.n; i++)
+        buf_printf(&b, "%s%.*s", i ? "," : "", STR_ARG(texts.v[i]));
     return arena_str_take(r->arena, &b);
 }
 
@@ -239,8 +261,9 @@ bool refresh_body(struct refresh *r, size_t i, struct str *body, struct err *err
     return true;
 }
 
-static json_t *keep_document(struct refresher *f, json_t *document)
+json_t *refresh_own(struct refresh *r, json_t *document)
 {
+    struct refresher *f = of(r);
     MEM_RESERVE(f->documents, f->documents_capacity, f->documents_count + 1);
     f->documents[f->documents_count++] = document;
     return document;
@@ -248,7 +271,6 @@ static json_t *keep_document(struct refresher *f, json_t *document)
 
 const json_t *refresh_json(struct refresh *r, size_t i, struct err *err)
 {
-    struct refresher *f = of(r);
     struct str body;
     if (!refresh_body(r, i, &body, err))
         return NULL;
@@ -262,7 +284,7 @@ const json_t *refresh_json(struct refresh *r, size_t i, struct err *err)
         buf_deinit(&shown);
         return NULL;
     }
-    return keep_document(f, document);
+    return refresh_own(r, document);
 }
 
 const json_t *refresh_array(struct refresh *r, size_t i, struct err *err)
@@ -271,16 +293,25 @@ const json_t *refresh_array(struct refresh *r, size_t i, struct err *err)
     return document && js_expect(document, JSON_ARRAY, err) ? document : NULL;
 }
 
-const json_t *refresh_xml(struct refresh *r, size_t i, struct err *err)
+const struct xml_node *refresh_xml(struct refresh *r, size_t i, struct err *err)
 {
     struct str body;
-    const struct xml_node *top = refresh_body(r, i, &body, err) ? xml_parse(r->arena, body, err) : NULL;
-    return top ? keep_document(of(r), xml_to_json(top)) : NULL;
+    return refresh_body(r, i, &body, err) ? xml_parse(r->arena, body, err) : NULL;
 }
 
-json_t *refresh_new_array(struct refresh *r)
+json_t *refresh_index(struct refresh *r, const json_t *array, const char *key)
 {
-    return keep_document(of(r), json_array());
+    json_t *index = refresh_own(r, json_object());
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        struct str name = js_str(json_array_get(array, i), key);
+        json_object_setn_nocheck(index, name.p, name.n, json_array_get(array, i));
+    }
+    return index;
+}
+
+struct label_draft *refresh_target(struct refresh *r)
+{
+    return group_draft_target(&r->targets);
 }
 
 void refresh_put_group(struct refresh *r, const struct target_group *g)

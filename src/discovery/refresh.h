@@ -1,5 +1,5 @@
 /* Mechanisms that look every so often: most of them. One look is a few rounds: the kind's step function is called, asks what
- * it needs to know, and is called again when all of that has been answered, until it is done. Then the groups it has put are
+ * it needs to know, and is called again when all of that has been answered, until it is done. Then the targets it has put are
  * all there is; if it failed, what was known stays.
  *
  *     enum refresh_next step(struct refresh *r, struct err *err)
@@ -11,10 +11,8 @@
  *         const json_t *servers = refresh_json(r, 0, err);
  *         if (!servers)
  *             return REFRESH_FAILED;
- *         struct group_draft g;
- *         group_draft_init(&g, r->arena, STR("x"));
- *         ...
- *         return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+ *         label_put_address(refresh_target(r), ...);
+ *         return REFRESH_DONE;
  *     }
  *
  * Bounds: REFRESH_ASKS_MAX requests in a look, REFRESH_BYTES_MAX of their answers. Upstream: discovery/refresh. */
@@ -30,6 +28,7 @@
 #define REFRESH_KEPT_MAX  64
 
 struct lists;
+struct xml_node;
 struct refresh {
     struct mechanism *m;
     const void *config;  /* the kind's own struct */
@@ -38,11 +37,18 @@ struct refresh {
     int state;           /* the step's own, 0 at first */
     void *memory;        /* the step's own, NULL at first */
     struct lists *lists; /* lists.h */
+    struct group_draft targets; /* what it finds, where that is one group; the source is the kind's name at first */
+    struct counter *failures; /* the kind's own count of looks that failed; may be NULL */
+    struct err err; /* what the step is given */
     struct ask **answers; /* to the asks of the last round, in their order */
     size_t answers_count;
 };
 
-struct str refresh_seconds(struct refresh *r); /* the interval as upstream writes it into headers: "0.5" */
+/* Texts for URLs, in the look's arena. */
+const char *refresh_segment(struct refresh *r, struct str text); /* escaped as one segment of a path */
+/* The URL with one parameter more, unless its value is empty. */
+struct str refresh_url_with(struct refresh *r, struct str url, const char *name, struct str value);
+struct str refresh_commas(struct refresh *r, struct str_list texts); /* "a,b" */
 /* GET with the configuration's http block and the refresh interval as timeout. The caller may change all of it. */
 struct ask *refresh_get(struct refresh *r, struct str url);
 struct ask *refresh_ask(struct refresh *r, enum ask_kind kind, struct str url); /* of any kind, without timeout */
@@ -52,8 +58,12 @@ MUST_CHECK bool refresh_body(struct refresh *r, size_t i, struct str *body, stru
 /* The same, read as JSON; borrowed until the look ends. */
 const json_t *refresh_json(struct refresh *r, size_t i, struct err *err);
 const json_t *refresh_array(struct refresh *r, size_t i, struct err *err); /* JSON that has to be an array */
-const json_t *refresh_xml(struct refresh *r, size_t i, struct err *err); /* XML, as xml_to_json() shows it */
-json_t *refresh_new_array(struct refresh *r); /* empty; it lives until the look ends */
+const struct xml_node *refresh_xml(struct refresh *r, size_t i, struct err *err);
+json_t *refresh_own(struct refresh *r, json_t *value); /* takes the reference: it lives until the look ends */
+/* The objects of an array by the text at `key`, for js_get(); of equal ones the last. */
+json_t *refresh_index(struct refresh *r, const json_t *array, const char *key);
+struct label_draft *refresh_target(struct refresh *r); /* one more of r->targets */
+/* For kinds that find several groups. */
 MUST_CHECK bool refresh_put(struct refresh *r, struct group_draft *g, struct err *err);
 void refresh_put_group(struct refresh *r, const struct target_group *g); /* takes the reference */
 void refresh_put_same(struct refresh *r, struct str source); /* as it was before this look, if it was there */

@@ -1,29 +1,12 @@
 #include "discovery/kinds/aws_api.h"
+#include "discovery/kinds/bearer.h"
 
 #include "json/writer.h"
 
-#define FILE_BYTES_MAX (1u << 20)
 #define METADATA_MS    1000
 #define METADATA       "http://169.254.169.254/latest/"
 
 /* ---- What the credentials may know ---- */
-
-static struct str environment(void *arg, const char *name)
-{
-    const struct refresh *r = arg;
-    return world_env(r->m->world, name);
-}
-
-static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
-{
-    const struct refresh *r = arg;
-    struct buf b = { 0 };
-    bool ok = fs_read_file(r->m->world->fs, path, FILE_BYTES_MAX, &b, err);
-    if (ok)
-        *text = arena_str(r->arena, buf_view(&b));
-    buf_deinit(&b);
-    return ok;
-}
 
 static struct str recall(void *arg, struct str key)
 {
@@ -37,7 +20,7 @@ static void remember(void *arg, struct str key, struct str value)
 
 /* ---- Requests ---- */
 
-static void perform(struct refresh *r, const struct aws_request *q)
+void aws_perform(struct refresh *r, const struct aws_request *q)
 {
     static const struct http_client_config nothing = { 0 };
     struct ask *a = refresh_get(r, q->url);
@@ -50,14 +33,27 @@ static void perform(struct refresh *r, const struct aws_request *q)
         ask_header(a, arena_cstr(r->arena, q->headers[i].name), q->headers[i].value);
 }
 
-bool aws_ask(struct refresh *r, struct aws_look *look, const char *service, struct str form, struct err *err)
+bool aws_ask(struct refresh *r, const char *service, struct str form, struct err *err)
 {
+    const struct aws_look *look = r->memory;
     struct aws_request q;
     if (!aws_signed_post(&look->world, &look->credentials.value, look->credentials.region, service, look->credentials.http,
                          look->endpoint, form, &q, err))
         return false;
-    perform(r, &q);
+    aws_perform(r, &q);
     return true;
+}
+
+void aws_form_filters(struct refresh *r, struct buf *form, const char *prefix, size_t first, const char *values)
+{
+    const struct aws_config *c = r->config;
+    for (size_t i = 0; i < c->filters_count; i++) {
+        const struct aws_filter *f = &c->filters[i];
+        http_form_add(form, arena_printf(r->arena, "%s.%zu.Name", prefix, first + i).p, f->name);
+        for (size_t k = 0; k < f->values.n; k++)
+            http_form_add(form, arena_printf(r->arena, "%s.%zu.%s.%zu", prefix, first + i, values, k + 1).p,
+                          f->values.v[k]);
+    }
 }
 
 /* ---- Signing in ---- */
@@ -68,8 +64,13 @@ static struct aws_look *new_look(struct refresh *r)
     struct aws_look *look = ARENA_NEW(r->arena, struct aws_look);
     look->config = (struct sigv4_config){ .access_key = c->access_key, .secret_key = c->secret_key, .profile = c->profile,
                                           .role_arn = c->role_arn, .external_id = c->external_id };
-    look->world = (struct aws_world){ .arena = r->arena, .now = r->m->wall, .arg = r, .environment = environment,
-                                      .read_file = read_file, .recall = recall, .remember = remember };
+    look->world = (struct aws_world){ .arena = r->arena,
+                                      .now = r->m->wall,
+                                      .arg = r,
+                                      .environment = bearer_environment,
+                                      .read_file = bearer_file,
+                                      .recall = recall,
+                                      .remember = remember };
     look->credentials = (struct aws_credentials){ .config = &look->config, .http = &c->common.http };
     return look;
 }
@@ -96,7 +97,7 @@ static enum refresh_next find_region(struct refresh *r, struct aws_look *look, s
     q.url = r->round ? STR(METADATA "meta-data/placement/region") : STR(METADATA "api/token");
     q.headers[0] = r->round ? (struct http_header){ STR("X-Aws-Ec2-Metadata-Token"), str_trim(buf_view(&r->answers[0]->answer.body)) }
                             : (struct http_header){ STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR("60") };
-    perform(r, &q);
+    aws_perform(r, &q);
     return REFRESH_ASK;
 }
 
@@ -111,10 +112,10 @@ static struct str find_endpoint(struct refresh *r, const struct aws_look *look, 
     return aws_url(r->arena, url.n ? url : aws_service_url(&look->world, service, look->credentials.region));
 }
 
-enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct aws_look **out, struct err *err)
+enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct err *err)
 {
     const struct aws_config *c = r->config;
-    struct aws_look *look = *out = r->memory ? r->memory : new_look(r);
+    struct aws_look *look = r->memory ? r->memory : new_look(r);
     struct aws_request q;
     enum aws_step step;
     r->memory = look;
@@ -129,16 +130,23 @@ enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct aws
         if (next != REFRESH_DONE)
             return next;
         look->service = service;
+        r->targets.source = look->credentials.region;
         look->endpoint = find_endpoint(r, look, service, c->endpoint);
         step = aws_credentials_start(&look->credentials, &look->world, &q, err);
     }
     if (step == AWS_ASK) {
         look->asked = true;
-        perform(r, &q);
+        aws_perform(r, &q);
         return REFRESH_ASK;
     }
     look->signed_in = step == AWS_DONE;
     return look->signed_in ? REFRESH_DONE : REFRESH_FAILED;
+}
+
+enum refresh_next aws_walk(struct refresh *r, const char *service, lists_step *const *steps, struct err *err)
+{
+    enum refresh_next next = aws_sign_in(r, service, err);
+    return next == REFRESH_DONE ? lists_walk(r, steps, err) : next;
 }
 
 /* ---- Lists ---- */
@@ -149,7 +157,7 @@ static bool sign_and_perform(struct refresh *r, const char *service, struct aws_
     q->http = look->credentials.http;
     if (!aws_sign(&look->world, &look->credentials.value, look->credentials.region, service, q, err))
         return false;
-    perform(r, q);
+    aws_perform(r, q);
     return true;
 }
 
@@ -159,90 +167,83 @@ static struct str url_of(struct refresh *r, const char *service)
     return strcmp(service, look->service) == 0 ? look->endpoint : find_endpoint(r, look, service, STR_EMPTY);
 }
 
-bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next, const char *service, const char *target,
-                  struct err *err)
+bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
+    const struct aws_api *api = q->form->api;
     struct buf body = { 0 };
     buf_printf(&body, "{%.*s", STR_ARG(q->body));
-    if (next.n) {
-        buf_printf(&body, "%s\"%s\":\"", q->body.n ? "," : "", q->form->parameter);
-        json_escape(&body, next, false);
-        buf_byte(&body, '"');
-    }
+    if (next.n)
+        buf_printf(&body, "%s\"%s\":%s", q->body.n ? "," : "", q->form->parameter, js_quote(r->arena, next));
     buf_byte(&body, '}');
-    struct aws_request a = { .method = STR("POST"), .url = url_of(r, service), .body = arena_str_take(r->arena, &body) };
+    struct aws_request a = { .method = STR("POST"),
+                             .url = url_of(r, api->service),
+                             .body = arena_str_take(r->arena, &body) };
     a.headers[a.headers_count++] = (struct http_header){ STR("Content-Type"), STR("application/x-amz-json-1.1") };
-    a.headers[a.headers_count++] = (struct http_header){ STR("X-Amz-Target"), arena_printf(r->arena, "%s.%.*s", target, STR_ARG(q->url)) };
-    return sign_and_perform(r, service, &a, err);
+    a.headers[a.headers_count++] =
+        (struct http_header){ STR("X-Amz-Target"), arena_printf(r->arena, "%s.%.*s", api->version, STR_ARG(q->url)) };
+    return sign_and_perform(r, api->service, &a, err);
 }
 
-bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next, const char *service, const char *version,
-                  struct err *err)
+bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
+    const struct aws_api *api = q->form->api;
     struct buf body = { 0 };
-    buf_printf(&body, "Action=%.*s&Version=%s%s%.*s", STR_ARG(q->url), version, q->body.n ? "&" : "", STR_ARG(q->body));
+    buf_printf(&body, "Action=%.*s&Version=%s%s%.*s", STR_ARG(q->url), api->version, q->body.n ? "&" : "",
+               STR_ARG(q->body));
     if (next.n)
         http_form_add(&body, q->form->parameter, next);
-    struct aws_request a = { .method = STR("POST"), .url = url_of(r, service), .body = arena_str_take(r->arena, &body) };
+    struct aws_request a = { .method = STR("POST"),
+                             .url = url_of(r, api->service),
+                             .body = arena_str_take(r->arena, &body) };
     a.headers[a.headers_count++] = (struct http_header){ STR("Content-Type"), STR("application/x-www-form-urlencoded") };
-    return sign_and_perform(r, service, &a, err);
+    return sign_and_perform(r, api->service, &a, err);
 }
 
-bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next, const char *service, struct err *err)
+bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
+    const struct aws_api *api = q->form->api;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s%.*s", STR_ARG(url_of(r, service)), STR_ARG(q->url));
+    buf_printf(&url, "%.*s%.*s", STR_ARG(url_of(r, api->service)), STR_ARG(q->url));
     if (next.n)
         http_form_add(&url, q->form->parameter, next);
     struct aws_request a = { .method = STR("GET"), .url = arena_str_take(r->arena, &url) };
-    return sign_and_perform(r, service, &a, err);
+    return sign_and_perform(r, api->service, &a, err);
 }
 
 /* ---- Clusters and their members ---- */
 
-static enum refresh_next find_clusters(struct refresh *r, struct aws_look *look, struct list_query (*cluster)(struct refresh *r, struct str name),
-                                       struct err *err)
+static enum refresh_next find_clusters(struct refresh *r, const struct aws_clusters *of, struct err *err)
 {
+    struct aws_look *look = r->memory;
     const struct aws_config *c = r->config;
     size_t n = c->clusters.n ? c->clusters.n : 1;
     struct list_query *lists = arena_alloc_array(r->arena, n, sizeof *lists);
     for (size_t i = 0; i < n; i++)
-        lists[i] = cluster(r, c->clusters.n ? c->clusters.v[i] : STR_EMPTY);
+        lists[i] = of->cluster(r, c->clusters.n ? c->clusters.v[i] : STR_EMPTY);
     enum refresh_next next = lists_fetch(r, lists, n, err);
-    if (next != REFRESH_DONE)
-        return next;
-    json_t *found = refresh_new_array(r);
-    for (size_t i = 0; i < n; i++)
-        json_array_extend(found, (json_t *)(uintptr_t)lists_items(r, i));
-    look->own = found;
+    if (next == REFRESH_DONE)
+        look->own = lists_all(r, lists[0].form);
     return next;
 }
 
-enum refresh_next aws_refresh_clusters(struct refresh *r, const char *service, struct list_query (*cluster)(struct refresh *r, struct str name),
-                                       struct list_query (*members)(struct refresh *r, const json_t *cluster),
-                                       void (*put)(struct refresh *r, struct group_draft *g, const json_t *cluster, const json_t *member),
-                                       struct err *err)
+enum refresh_next aws_refresh_clusters(struct refresh *r, const struct aws_clusters *of, struct err *err)
 {
-    struct aws_look *look;
-    struct group_draft g;
-    enum refresh_next next = aws_sign_in(r, service, &look, err);
+    enum refresh_next next = aws_sign_in(r, of->service, err);
+    const struct aws_look *look = r->memory;
     if (next == REFRESH_DONE && !look->own)
-        next = find_clusters(r, look, cluster, err);
+        next = find_clusters(r, of, err);
     if (next != REFRESH_DONE)
         return next;
     const json_t *clusters = look->own;
     size_t n = json_array_size(clusters);
     struct list_query *lists = arena_alloc_array(r->arena, n + 1, sizeof *lists);
     for (size_t i = 0; i < n; i++)
-        lists[i] = members(r, json_array_get(clusters, i));
+        lists[i] = of->members(r, json_array_get(clusters, i));
     next = lists_fetch(r, lists, n, err);
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, look->credentials.region);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; next == REFRESH_DONE && i < n; i++)
         for (size_t k = 0; k < json_array_size(lists_items(r, i)); k++)
-            put(r, &g, json_array_get(clusters, i), json_array_get(lists_items(r, i), k));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+            of->put(r, json_array_get(clusters, i), json_array_get(lists_items(r, i), k));
+    return next;
 }
 
 /* ---- Labels ---- */

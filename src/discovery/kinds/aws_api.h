@@ -45,7 +45,7 @@ extern const struct bind_type aws_filter_bind;
     AWS_REGION(.always = true), AWS_ENDPOINT(.always = true), AWS_KEYS, AWS_CLUSTERS, KIND_PORT(struct aws_config, "80"), \
     KIND_REFRESH(struct aws_config, "1m")
 
-/* A look signs in first; then its rounds are its own. Kept in refresh.memory. */
+/* A look signs in first; then its rounds are its own, and the source of its targets is the region. Kept in refresh.memory. */
 struct aws_look {
     struct aws_credentials credentials;
     struct sigv4_config config;
@@ -53,30 +53,35 @@ struct aws_look {
     const char *service;
     struct str endpoint; /* its URL */
     bool signed_in, asked;
-    struct str metadata_token;
-    int state;           /* the kind's own, 0 at first */
-    struct group_draft targets; /* the kind's own */
-    void *own;                  /* as well */
+    void *own; /* the kind's */
 };
-/* REFRESH_ASK while there is something to find out, REFRESH_DONE when all of *look is there, REFRESH_FAILED. `service` is "ec2". */
-enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct aws_look **look, struct err *err);
+/* REFRESH_ASK while there is something to find out, REFRESH_DONE when all of the look is there, REFRESH_FAILED. */
+enum refresh_next aws_sign_in(struct refresh *r, const char *service, struct err *err);
+/* Signs in, and walks (lists.h). */
+enum refresh_next aws_walk(struct refresh *r, const char *service, lists_step *const *steps, struct err *err);
+void aws_perform(struct refresh *r, const struct aws_request *q);
 /* A POST of a form to the service. */
-MUST_CHECK bool aws_ask(struct refresh *r, struct aws_look *look, const char *service, struct str form, struct err *err);
+MUST_CHECK bool aws_ask(struct refresh *r, const char *service, struct str form, struct err *err);
+/* Adds the configured filters to a form: "<prefix>.<number>.Name" from `first` on, and "<prefix>.<number>.<values>.1". */
+void aws_form_filters(struct refresh *r, struct buf *form, const char *prefix, size_t first, const char *values);
 
 /* For list_form.ask of lists.h, in the three ways that services are asked. The query's url is the action ("ListTasks"), its body
  * what the action takes: `"cluster":"c"` in JSON, `ClusterName=c` in a form. aws_ask_get() takes a path with its query. */
-MUST_CHECK bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next, const char *service,
-                             const char *target, struct err *err); /* target: "Lightsail_20161128" */
-MUST_CHECK bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next, const char *service,
-                             const char *version, struct err *err);
-MUST_CHECK bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next, const char *service, struct err *err);
+struct aws_api { /* list_form.api */
+    const char *service;
+    const char *version; /* of a form: "2016-11-15"; of JSON: "Lightsail_20161128" */
+};
+MUST_CHECK bool aws_ask_json(struct refresh *r, const struct list_query *q, struct str next, struct err *err);
+MUST_CHECK bool aws_ask_form(struct refresh *r, const struct list_query *q, struct str next, struct err *err);
+MUST_CHECK bool aws_ask_get(struct refresh *r, const struct list_query *q, struct str next, struct err *err);
 
-/* The look of a service whose clusters have members that are asked for one cluster at a time. cluster(): how one is asked for, the name
- * or ARN being empty all of them; members(): how those of a cluster are; put() makes a target of one. */
-enum refresh_next aws_refresh_clusters(struct refresh *r, const char *service, struct list_query (*cluster)(struct refresh *r, struct str name),
-                                       struct list_query (*members)(struct refresh *r, const json_t *cluster),
-                                       void (*put)(struct refresh *r, struct group_draft *g, const json_t *cluster, const json_t *member),
-                                       struct err *err);
+struct aws_clusters { /* a service whose clusters have members that are asked for one cluster at a time */
+    const char *service;
+    struct list_query (*cluster)(struct refresh *r, struct str name); /* by name or ARN; empty: all of them */
+    struct list_query (*members)(struct refresh *r, const json_t *cluster);
+    void (*put)(struct refresh *r, const json_t *cluster, const json_t *member);
+};
+enum refresh_next aws_refresh_clusters(struct refresh *r, const struct aws_clusters *of, struct err *err);
 
 /* Labels from members whose names, apart by spaces, are in `names`: "AllocatedStorage" is <prefix>allocated_storage, "ARN=id" is
  * <prefix>id, "Endpoint.Port" is <prefix>endpoint_port. Times lose their fractions of seconds. */

@@ -48,13 +48,14 @@ static bool check(struct binding *b, void *config, struct err *err)
 /* ---- Clouds ---- */
 
 struct cloud {
-    const char *login, *audience, *api;
+    const char *name; /* in http/cloud_token.h */
+    const char *audience, *api;
 };
-static const struct cloud public_cloud = { "https://login.microsoftonline.com/", "https://management.core.windows.net/",
+static const struct cloud public_cloud = { "AzurePublic", "https://management.core.windows.net/",
                                            "https://management.azure.com" };
-static const struct cloud china = { "https://login.chinacloudapi.cn/", "https://management.core.chinacloudapi.cn/",
+static const struct cloud china = { "AzureChina", "https://management.core.chinacloudapi.cn/",
                                     "https://management.chinacloudapi.cn" };
-static const struct cloud government = { "https://login.microsoftonline.us/", "https://management.core.usgovcloudapi.net/",
+static const struct cloud government = { "AzureGovernment", "https://management.core.usgovcloudapi.net/",
                                          "https://management.usgovcloudapi.net" };
 
 static const struct cloud *find_cloud(const struct azure_config *c, struct err *err)
@@ -77,74 +78,45 @@ static const struct cloud *find_cloud(const struct azure_config *c, struct err *
 
 /* ---- Signing in ---- */
 
-struct client { /* of Entra ID */
-    struct str tenant, id, secret, token_file;
-};
-
-/* The machine's own identity, from the metadata service. */
-static void ask_machine(struct refresh *r, const struct cloud *cloud, struct str client_id)
+static struct str no_environment(void *look, const char *name)
 {
-    struct buf query = { 0 };
-    http_form_add(&query, "api-version", STR("2018-02-01"));
-    if (client_id.n)
-        http_form_add(&query, "client_id", client_id);
-    http_form_add(&query, "resource", str_c(cloud->audience));
-    const struct bearer_request q = {
-        .url = arena_printf(r->arena, "http://169.254.169.254/metadata/identity/oauth2/token?%.*s", STR_ARG(buf_view(&query))),
-        .more = { STR("Metadata"), STR("true") },
-    };
-    buf_deinit(&query);
-    bearer_ask(r, &q);
+    (void)look, (void)name;
+    return STR_EMPTY;
 }
 
-static bool ask_login(struct refresh *r, const struct cloud *cloud, const struct client *c, struct err *err)
-{
-    struct str login = world_env(r->m->world, "AZURE_AUTHORITY_HOST"), assertion;
-    struct buf form = { 0 };
-    if (!c->secret.n && !bearer_file(r, c->token_file, &assertion, err))
-        return err_wrap(err, "could not create Azure client");
-    http_form_add(&form, "client_id", c->id);
-    http_form_add(&form, "grant_type", STR("client_credentials"));
-    http_form_add(&form, "scope", arena_printf(r->arena, "%s/.default", cloud->audience));
-    if (c->secret.n)
-        http_form_add(&form, "client_secret", c->secret);
-    else {
-        http_form_add(&form, "client_assertion_type", STR("urn:ietf:params:oauth:client-assertion-type:jwt-bearer"));
-        http_form_add(&form, "client_assertion", assertion);
-    }
-    login = c->token_file.n && login.n ? login : str_c(cloud->login);
-    const struct bearer_request q = {
-        .url = arena_printf(r->arena, "%.*s%s%.*s/oauth2/v2.0/token", STR_ARG(login), str_ends(login, STR("/")) ? "" : "/",
-                            STR_ARG(c->tenant)),
-        .form = arena_str(r->arena, buf_view(&form)),
-    };
-    buf_deinit(&form);
-    bearer_ask(r, &q);
-    return true;
-}
-
-static bool ask_token(struct refresh *r, struct err *err)
+static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
 {
     const struct azure_config *c = r->config;
-    const struct mechanism_world *w = r->m->world;
     const struct cloud *cloud = find_cloud(c, err);
-    struct client client = { .tenant = c->tenant_id, .id = c->client_id, .secret = c->client_secret };
     if (!cloud)
         return false;
-    if (str_eq(c->authentication_method, STR("OAuth")))
-        return ask_login(r, cloud, &client, err);
+    struct azuread_identity who = { .tenant_id = c->tenant_id,
+                                    .client_id = c->client_id,
+                                    .client_secret = c->client_secret };
+    struct azuread_config entra = { .cloud = str_c(cloud->name) };
     bool chain = str_eq(c->authentication_method, STR("SDK"));
-    client = (struct client){ .tenant = world_env(w, "AZURE_TENANT_ID"), .id = world_env(w, "AZURE_CLIENT_ID"),
-                              .secret = chain ? world_env(w, "AZURE_CLIENT_SECRET") : STR_EMPTY,
-                              .token_file = world_env(w, "AZURE_FEDERATED_TOKEN_FILE") };
-    bool known = client.tenant.n && client.id.n && (client.secret.n || client.token_file.n);
-    if (str_eq(c->authentication_method, STR("WorkloadIdentity")) && !known)
+    bool workload = str_eq(c->authentication_method, STR("WorkloadIdentity"));
+    struct str secret = chain ? bearer_environment(r, "AZURE_CLIENT_SECRET") : STR_EMPTY;
+    if (chain || workload)
+        who = (struct azuread_identity){ .tenant_id = bearer_environment(r, "AZURE_TENANT_ID"),
+                                         .client_id = bearer_environment(r, "AZURE_CLIENT_ID"),
+                                         .client_secret = secret,
+                                         .token_file_path = bearer_environment(r, "AZURE_FEDERATED_TOKEN_FILE") };
+    bool known = who.tenant_id.n && who.client_id.n && (who.client_secret.n || who.token_file_path.n);
+    if (workload && !known)
         return err_set(err, ERR_INVALID, "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
                                          "AZURE_FEDERATED_TOKEN_FILE have to be set");
-    if (known && !str_eq(c->authentication_method, STR("ManagedIdentity")))
-        return ask_login(r, cloud, &client, err);
-    ask_machine(r, cloud, chain ? client.id : c->client_id);
-    return true;
+    if (!known || str_eq(c->authentication_method, STR("ManagedIdentity")))
+        entra.managed_identity = &who;
+    else if (who.client_secret.n)
+        entra.oauth = &who;
+    else
+        entra.workload_identity = &who;
+    entra.scope = arena_printf(r->arena, "%s/.default", cloud->audience);
+    struct token_world world = bearer_world(r);
+    if (who.token_file_path.n == 0) /* AZURE_AUTHORITY_HOST goes with a projected token only */
+        world.environment = no_environment;
+    return token_request_azure(&world, &entra, q, err) || err_wrap(err, "could not create Azure client");
 }
 
 /* ---- Machines ---- */
@@ -160,12 +132,9 @@ struct machine {
     size_t first, interfaces;     /* in the last fetch */
 };
 struct azure_look {
-    enum { MACHINES, SCALE_SETS, INTERFACES } state;
     struct machine *machines;
-    size_t machines_count;
+    size_t machines_count, machines_capacity, interfaces_count;
     const json_t *scale_sets, *singles; /* arrays */
-    struct list_query *lists;
-    size_t lists_count;
 };
 
 static const struct list_form pages = { .items = "value", .next = "nextLink" };
@@ -194,90 +163,83 @@ static struct str api(struct refresh *r)
     return arena_printf(r->arena, "%s/subscriptions/%.*s", cloud->api, STR_ARG(c->subscription_id));
 }
 
-static void plan_machines(struct refresh *r, struct azure_look *l)
+static void add_list(struct refresh *r, struct str base, const char *what)
 {
-    const struct azure_config *c = r->config;
-    struct str base = api(r);
-    if (c->resource_group.n)
-        base = arena_printf(r->arena, "%.*s/resourceGroups/%.*s", STR_ARG(base), STR_ARG(c->resource_group));
-    l->lists = arena_alloc_array(r->arena, 2, sizeof *l->lists);
-    l->lists_count = 2;
-    l->lists[0] = (struct list_query){ .url = arena_printf(r->arena, "%.*s/providers/" COMPUTE "virtualMachines?" VERSION, STR_ARG(base)), .form = &pages };
-    l->lists[1] = (struct list_query){ .url = arena_printf(r->arena, "%.*s/providers/" COMPUTE "virtualMachineScaleSets?" VERSION, STR_ARG(base)), .form = &pages };
+    struct str url = arena_printf(r->arena, "%.*s/providers/" COMPUTE "%s?" VERSION, STR_ARG(base), what);
+    lists_add(r, (struct list_query){ .url = url, .form = &pages });
 }
 
-static bool plan_scale_sets(struct refresh *r, struct azure_look *l, struct err *err)
+static struct str in_group(struct refresh *r, struct str group)
 {
+    return group.n ? arena_printf(r->arena, "%.*s/resourceGroups/%.*s", STR_ARG(api(r)), STR_ARG(group)) : api(r);
+}
+
+static void plan_machines(struct refresh *r)
+{
+    const struct azure_config *c = r->config;
+    add_list(r, in_group(r, c->resource_group), "virtualMachines");
+    add_list(r, in_group(r, c->resource_group), "virtualMachineScaleSets");
+}
+
+static void plan_scale_sets(struct refresh *r)
+{
+    struct azure_look *l = r->memory = ARENA_NEW(r->arena, struct azure_look);
     struct str group;
     l->singles = lists_items(r, 0);
     l->scale_sets = lists_items(r, 1);
-    l->lists_count = json_array_size(l->scale_sets);
-    l->lists = arena_alloc_array(r->arena, l->lists_count + 1, sizeof *l->lists);
-    for (size_t i = 0; i < l->lists_count; i++) {
+    for (size_t i = 0; i < json_array_size(l->scale_sets); i++) {
         const json_t *set = json_array_get(l->scale_sets, i);
-        if (!find_group(js_str(set, "id"), &group, err))
-            return false;
-        l->lists[i] = (struct list_query){
-            .url = arena_printf(r->arena, "%.*s/resourceGroups/%.*s/providers/" COMPUTE "virtualMachineScaleSets/%.*s/virtualMachines?" VERSION,
-                         STR_ARG(api(r)), STR_ARG(group), STR_ARG(js_str(set, "name"))),
-            .form = &pages };
+        if (!find_group(js_str(set, "id"), &group, &r->err))
+            return;
+        struct str name = js_str(set, "name");
+        struct str what = arena_printf(r->arena, "virtualMachineScaleSets/%.*s/virtualMachines", STR_ARG(name));
+        add_list(r, in_group(r, group), what.p);
     }
+}
+
+static bool add_interface(struct refresh *r, const struct machine *m, struct str id)
+{
+    static const struct list_form one = { 0 };
+    struct str group, owner = STR("Microsoft.Network");
+    if (!find_group(id, &group, &r->err))
+        return false;
+    if (m->scale_set.n)
+        owner = arena_printf(r->arena, "microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s",
+                             STR_ARG(m->scale_set), STR_ARG(js_str(m->vm, "instanceId")));
+    struct str url = arena_printf(
+        r->arena,
+        "%.*s/providers/%.*s/networkInterfaces/%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=%s",
+        STR_ARG(in_group(r, group)), STR_ARG(owner), STR_ARG(last_part(id)),
+        m->scale_set.n ? "2018-10-01" : "2023-05-01");
+    lists_add(r, (struct list_query){ url, &one, .may_be_missing = true });
     return true;
 }
 
-static bool add_machines(struct azure_look *l, const json_t *all, struct str scale_set, struct err *err)
+static bool add_machines(struct refresh *r, const json_t *all, struct str scale_set)
 {
-    for (size_t i = 0; i < json_array_size(all); i++) {
+    struct azure_look *l = r->memory;
+    bool ok = true;
+    for (size_t i = 0; ok && i < json_array_size(all); i++) {
         const json_t *vm = json_array_get(all, i);
+        const json_t *interfaces = js_at(vm, "properties.networkProfile.networkInterfaces");
+        ARENA_RESERVE(r->arena, l->machines, l->machines_capacity, l->machines_count + 1);
         struct machine *m = &l->machines[l->machines_count++];
-        *m = (struct machine){ .vm = vm, .scale_set = scale_set, .first = l->lists_count,
-                               .interfaces = json_array_size(js_at(vm, "properties.networkProfile.networkInterfaces")) };
-        l->lists_count += m->interfaces;
-        if (!find_group(js_str(vm, "id"), &m->group, err))
-            return false;
+        *m = (struct machine){ vm, STR_EMPTY, scale_set, l->interfaces_count, json_array_size(interfaces) };
+        l->interfaces_count += m->interfaces;
+        ok = find_group(js_str(vm, "id"), &m->group, &r->err);
+        for (size_t k = 0; ok && k < m->interfaces; k++)
+            ok = add_interface(r, m, js_str(json_array_get(interfaces, k), "id"));
     }
-    return true;
-}
-
-static struct str interface_url(struct refresh *r, const struct machine *m, struct str id, struct err *err)
-{
-    struct str group;
-    if (!find_group(id, &group, err))
-        return STR_EMPTY;
-    if (m->scale_set.n == 0)
-        return arena_printf(r->arena, "%.*s/resourceGroups/%.*s/providers/Microsoft.Network/networkInterfaces/%.*s"
-                                      "?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=2023-05-01",
-                            STR_ARG(api(r)), STR_ARG(group), STR_ARG(last_part(id)));
-    return arena_printf(r->arena, "%.*s/resourceGroups/%.*s/providers/microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s"
-                                  "/networkInterfaces/%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=2018-10-01",
-                        STR_ARG(api(r)), STR_ARG(group), STR_ARG(m->scale_set), STR_ARG(js_str(m->vm, "instanceId")), STR_ARG(last_part(id)));
+    return ok;
 }
 
 /* The interfaces of all machines, one by one: no list has them with their public addresses. */
-static bool plan_interfaces(struct refresh *r, struct azure_look *l, struct err *err)
+static void plan_interfaces(struct refresh *r)
 {
-    static const struct list_form one = { 0 };
-    size_t sets = l->lists_count, machines = json_array_size(l->singles);
-    for (size_t i = 0; i < sets; i++)
-        machines += json_array_size(lists_items(r, i));
-    l->machines = arena_alloc_array(r->arena, machines + 1, sizeof *l->machines);
-    l->lists_count = 0;
-    if (!add_machines(l, l->singles, STR_EMPTY, err))
-        return false;
-    for (size_t i = 0; i < sets; i++)
-        if (!add_machines(l, lists_items(r, i), js_str(json_array_get(l->scale_sets, i), "name"), err))
-            return false;
-    l->lists = arena_alloc_array(r->arena, l->lists_count + 1, sizeof *l->lists);
-    for (size_t i = 0; i < l->machines_count; i++)
-        for (size_t k = 0; k < l->machines[i].interfaces; k++) {
-            const struct machine *m = &l->machines[i];
-            const json_t *all = js_at(m->vm, "properties.networkProfile.networkInterfaces");
-            struct str url = interface_url(r, m, js_str(json_array_get(all, k), "id"), err);
-            if (url.n == 0)
-                return false;
-            l->lists[m->first + k] = (struct list_query){ url, &one, .may_be_missing = true };
-        }
-    return true;
+    const struct azure_look *l = r->memory;
+    bool ok = add_machines(r, l->singles, STR_EMPTY);
+    for (size_t i = 0; ok && i < json_array_size(l->scale_sets); i++)
+        ok = add_machines(r, lists_items(r, i), js_str(json_array_get(l->scale_sets, i), "name"));
 }
 
 /* The first address of the primary interface; a machine that is switched off has no primary one, and is no target. */
@@ -300,7 +262,7 @@ static bool find_address(struct refresh *r, const struct machine *m, const json_
     return true;
 }
 
-static void put_machine(struct refresh *r, struct group_draft *g, const struct machine *m, const json_t *ip)
+static void put_machine(struct refresh *r, const struct machine *m, const json_t *ip)
 {
     static const struct label_path paths[] = {
         { META "machine_id", "id" },
@@ -311,7 +273,7 @@ static void put_machine(struct refresh *r, struct group_draft *g, const struct m
         { META "machine_size", "properties.hardwareProfile.vmSize" },
     };
     const struct azure_config *c = r->config;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     struct str address = js_text(js_at(ip, "properties.privateIPAddress"));
     label_put_paths(t, paths, ARRAY_LEN(paths), m->vm);
     label_put(t, META "subscription_id", c->subscription_id);
@@ -324,49 +286,25 @@ static void put_machine(struct refresh *r, struct group_draft *g, const struct m
     label_put_address(t, address, c->common.port);
 }
 
-static enum refresh_next put_machines(struct refresh *r, struct azure_look *l, struct err *err)
+static enum refresh_next look(struct refresh *r, struct err *err)
 {
-    struct group_draft g;
-    group_draft_init(&g, r->arena, STR("azure"));
-    for (size_t i = 0; i < l->machines_count; i++) {
+    static lists_step *const steps[] = { plan_machines, plan_scale_sets, plan_interfaces, NULL };
+    enum refresh_next next = lists_walk(r, steps, err);
+    const struct azure_look *l = r->memory;
+    for (size_t i = 0; next == REFRESH_DONE && i < l->machines_count; i++) {
         const json_t *ip;
         if (!find_address(r, &l->machines[i], &ip, err))
             return REFRESH_FAILED;
         if (ip)
-            put_machine(r, &g, &l->machines[i], ip);
+            put_machine(r, &l->machines[i], ip);
     }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
-}
-
-static enum refresh_next look_around(struct refresh *r, struct err *err)
-{
-    struct azure_look *l = r->memory;
-    if (r->round == 0 && bearer_needed(r))
-        return ask_token(r, err) ? REFRESH_ASK : REFRESH_FAILED;
-    if (!l) {
-        if (r->round && !bearer_take(r, err))
-            return REFRESH_FAILED;
-        l = r->memory = ARENA_NEW(r->arena, struct azure_look);
-        plan_machines(r, l);
-    }
-    for (;;) {
-        enum refresh_next next = bearer_fetch(r, l->lists, l->lists_count, err);
-        if (next != REFRESH_DONE)
-            return next;
-        if (l->state == INTERFACES)
-            return put_machines(r, l, err);
-        if (!(l->state == MACHINES ? plan_scale_sets : plan_interfaces)(r, l, err))
-            return REFRESH_FAILED;
-        l->state++;
-    }
+    return next;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    enum refresh_next next = look_around(r, err);
-    if (next == REFRESH_FAILED)
-        counter_add_shared(&r->m->world->stats->azure_failures, 1);
-    return next;
+    r->failures = &r->m->world->stats->azure_failures;
+    return bearer_refresh(r, request_token, look, err);
 }
 
 const struct discovery_kind azure_kind = {

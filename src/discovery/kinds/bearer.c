@@ -7,7 +7,8 @@
 
 const struct http_client_config bearer_http = { .follow_redirects = true, .proxy = { .proxy_from_environment = true } };
 
-bool bearer_needed(struct refresh *r)
+/* If there is a token, the look's lists carry it. */
+static bool token_needed(struct refresh *r)
 {
     int64_t until = 0;
     struct str authorization = refresh_kept(r, STR("authorization"));
@@ -17,20 +18,21 @@ bool bearer_needed(struct refresh *r)
     return false;
 }
 
-void bearer_ask(struct refresh *r, const struct bearer_request *q)
+static enum refresh_next ask_token(struct refresh *r, bearer_request *request, struct err *err)
 {
-    struct ask *a = refresh_get(r, q->url);
+    struct token_request q = { 0 };
+    if (!request(r, &q, err))
+        return REFRESH_FAILED;
+    struct ask *a = refresh_get(r, q.url);
     a->http = &bearer_http;
-    if (q->more.name.n)
-        ask_header(a, q->more.name.p, q->more.value);
-    if (q->form.n) {
-        a->method = STR("POST");
-        a->body = q->form;
-        ask_header(a, "Content-Type", STR("application/x-www-form-urlencoded"));
-    }
+    if (q.more.name.n)
+        ask_header(a, q.more.name.p, q.more.value);
+    if (q.form.n)
+        ask_post(a, "application/x-www-form-urlencoded", q.form);
+    return REFRESH_ASK;
 }
 
-bool bearer_take(struct refresh *r, struct err *err)
+static bool take_token(struct refresh *r, struct err *err)
 {
     const struct answer *a = &r->answers[0]->answer;
     struct oauth_token token;
@@ -48,21 +50,33 @@ bool bearer_take(struct refresh *r, struct err *err)
     return true;
 }
 
-enum refresh_next bearer_fetch(struct refresh *r, const struct list_query *lists, size_t n, struct err *err)
+enum refresh_next bearer_refresh(struct refresh *r, bearer_request *request,
+                                 enum refresh_next (*look)(struct refresh *r, struct err *err), struct err *err)
 {
-    enum refresh_next next = lists_fetch(r, lists, n, err);
+    if (r->round == 0 && token_needed(r))
+        return ask_token(r, request, err);
+    if (!r->lists && !take_token(r, err))
+        return REFRESH_FAILED;
+    enum refresh_next next = look(r, err);
     for (size_t i = 0; next == REFRESH_FAILED && i < r->answers_count; i++)
         if (r->answers[i]->answer.status == 401)
             refresh_keep(r, STR("authorized until"), STR("0"));
     return next;
 }
 
-bool bearer_file(struct refresh *r, struct str path, struct str *text, struct err *err)
+struct str bearer_environment(void *look, const char *name)
 {
-    struct buf b = { 0 };
-    bool ok = fs_read_file(r->m->world->fs, path, FILE_BYTES_MAX, &b, err);
-    if (ok)
-        *text = arena_str(r->arena, buf_view(&b));
-    buf_deinit(&b);
-    return ok;
+    const struct refresh *r = look;
+    return world_env(r->m->world, name);
+}
+
+bool bearer_file(void *look, struct str path, struct str *text, struct err *err)
+{
+    const struct refresh *r = look;
+    return world_read(r->m->world, r->arena, path, FILE_BYTES_MAX, text, err);
+}
+
+struct token_world bearer_world(struct refresh *r)
+{
+    return (struct token_world){ r->arena, r->m->wall, STR_EMPTY, r, bearer_environment, bearer_file };
 }

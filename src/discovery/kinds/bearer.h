@@ -4,25 +4,20 @@
 #define TOCSIN_DISCOVERY_KINDS_BEARER_H
 
 #include "discovery/lists.h"
+#include "http/cloud_token.h"
 
-struct bearer_request {
-    struct str url;
-    struct str form;         /* POSTed; empty: a GET */
-    struct http_header more; /* without a name: none */
-};
 /* HTTP as cloud libraries do it: proxies as the environment says, redirects followed. */
 extern const struct http_client_config bearer_http;
 
-/* Whether a look must ask for a token; if not, its lists carry the one there is. */
-bool bearer_needed(struct refresh *r);
-/* The only request of its round. The next round begins with bearer_take(), from which on the look's lists carry the token. */
-void bearer_ask(struct refresh *r, const struct bearer_request *q);
-MUST_CHECK bool bearer_take(struct refresh *r, struct err *err);
+/* A look whose lists carry a token. request() says how one is asked for, if none is at hand; a token that is refused is given
+ * up, and the next look asks for another. */
+typedef bool bearer_request(struct refresh *r, struct token_request *q, struct err *err);
+enum refresh_next bearer_refresh(struct refresh *r, bearer_request *request,
+                                 enum refresh_next (*look)(struct refresh *r, struct err *err), struct err *err);
 
-/* lists_fetch() that gives up the token if it is refused: the next look asks for another. */
-enum refresh_next bearer_fetch(struct refresh *r, const struct list_query *lists, size_t n, struct err *err);
-
-/* A file that the machine's administrator names, in the look's arena. */
-MUST_CHECK bool bearer_file(struct refresh *r, struct str path, struct str *text, struct err *err);
+/* What a sign-in may know of the machine; `look` is the struct refresh. Texts are in its arena. */
+struct str bearer_environment(void *look, const char *name);
+MUST_CHECK bool bearer_file(void *look, struct str path, struct str *text, struct err *err);
+struct token_world bearer_world(struct refresh *r);
 
 #endif

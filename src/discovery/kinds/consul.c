@@ -81,7 +81,6 @@ struct consul {
     struct arena arena;
     struct str base, unix_socket, token, datacenter;
     struct query catalog;
-    bool uses_catalog;
     struct map services; /* name -> struct query */
 };
 
@@ -112,8 +111,7 @@ static void find_server(struct consul *s)
             address = str_sub(address, 0, slash);
         }
     }
-    while (str_ends(prefix, STR("/")))
-        prefix.n--;
+    prefix = url_without_slash(prefix);
     s->base = arena_printf(&s->arena, "%.*s://%.*s%.*s", STR_ARG(scheme), STR_ARG(address), STR_ARG(prefix));
     s->token = c->token.n ? c->token : world_env(s->m.world, "CONSUL_HTTP_TOKEN");
 }
@@ -299,7 +297,7 @@ static void put_entry(struct consul *s, struct group_draft *g, const json_t *ent
     label_put(t, "__meta_consul_node", js_str(node, "Node"));
     label_put(t, "__meta_consul_namespace", js_str(service, "Namespace"));
     label_put(t, "__meta_consul_partition", js_str(service, "Partition"));
-    label_putf(t, "__meta_consul_tags", "%.*s", STR_ARG(tags));
+    label_put(t, "__meta_consul_tags", tags);
     if (tags.n == 0) /* there is nothing between the two separators */
         label_putf(t, "__meta_consul_tags", "%.*s%.*s", STR_ARG(separator), STR_ARG(separator));
     label_put(t, "__meta_consul_service_address", address);
@@ -334,11 +332,11 @@ static bool take_service(struct consul *s, const struct query *q, const json_t *
 static void watch_services(struct consul *s)
 {
     const struct consul_config *c = config_of(s);
-    s->uses_catalog = c->services.n == 0 || c->tags.n || c->filter.n;
-    for (size_t i = 0; !s->uses_catalog && i < c->services.n; i++)
+    bool uses_catalog = c->services.n == 0 || c->tags.n || c->filter.n;
+    for (size_t i = 0; !uses_catalog && i < c->services.n; i++)
         if (!map_get(&s->services, c->services.v[i]))
             add_service(s, c->services.v[i]);
-    if (s->uses_catalog)
+    if (uses_catalog)
         ask_next(s, &s->catalog);
 }
 

@@ -42,14 +42,10 @@ static bool check(struct binding *b, void *config, struct err *err)
 /* The first address of this type among networks.v4 or .v6. */
 static struct str address(const json_t *droplet, const char *family, const char *type)
 {
-    const json_t *all = js_at(droplet, family);
-    for (size_t i = 0; i < json_array_size(all); i++)
-        if (str_eq(js_str(json_array_get(all, i), "type"), str_c(type)))
-            return js_str(json_array_get(all, i), "ip_address");
-    return STR_EMPTY;
+    return js_str(js_find(js_at(droplet, family), "type", str_c(type)), "ip_address");
 }
 
-static void put_droplet(struct refresh *r, struct group_draft *g, const json_t *d)
+static void put_droplet(struct refresh *r, const json_t *d)
 {
     static const struct label_path paths[] = {
         { META "droplet_id", "id" },     { META "droplet_name", "name" }, { META "image", "image.slug" },
@@ -58,7 +54,7 @@ static void put_droplet(struct refresh *r, struct group_draft *g, const json_t *
     };
     if (json_array_size(js_at(d, "networks.v4")) == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     struct str public = address(d, "networks.v4", "public");
     label_put_paths(t, paths, ARRAY_LEN(paths), d);
     label_put_address(t, public, r->m->config->port);
@@ -69,7 +65,7 @@ static void put_droplet(struct refresh *r, struct group_draft *g, const json_t *
     label_put(t, META "tags", js_tags(r->arena, json_object_get(d, "tags"), STR(",")));
 }
 
-static void put_database(struct refresh *r, struct group_draft *g, const json_t *d)
+static void put_database(struct refresh *r, const json_t *d)
 {
     static const struct label_path paths[] = {
         { META "db_id", "id" },         { META "db_name", "name" },     { META "db_engine", "engine" },
@@ -77,7 +73,7 @@ static void put_database(struct refresh *r, struct group_draft *g, const json_t 
         { META "db_size", "size" },     { META "db_num_nodes", "num_nodes" },
         { META "db_host", "connection.host" }, { META "db_private_host", "private_connection.host" },
     };
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     struct str host = js_text(js_at(d, "private_connection.host"));
     const json_t *tags = json_object_get(d, "tags");
     if (host.n == 0)
@@ -99,14 +95,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         .url = is_droplets ? STR("https://api.digitalocean.com/v2/droplets") : STR("https://api.digitalocean.com/v2/databases?page=1&per_page=100"),
         .form = is_droplets ? &droplets : &databases,
     };
-    enum refresh_next next = lists_fetch(r, &list, 1, err);
-    struct group_draft g;
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, STR("DigitalOcean"));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        (is_droplets ? put_droplet : put_database)(r, &g, json_array_get(lists_items(r, 0), i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    r->targets.source = STR("DigitalOcean");
+    return lists_each(r, &list, 1, is_droplets ? put_droplet : put_database, err);
 }
 
 const struct discovery_kind digitalocean_kind = {

@@ -84,7 +84,7 @@ static void read_line(struct arena *a, struct str line, struct resolver *r)
             return;
         }
         if ((str_eq(key, STR("domain")) || str_eq(key, STR("search"))) && r->search_count < SEARCH_MAX)
-            r->search[r->search_count++] = arena_str(a, word);
+            r->search[r->search_count++] = word;
         if (str_eq(key, STR("domain")))
             return;
         int64_t dots;
@@ -95,14 +95,13 @@ static void read_line(struct arena *a, struct str line, struct resolver *r)
 
 static bool read_resolver(struct refresh *r, struct resolver *out, struct err *err)
 {
-    struct buf text = { 0 };
+    struct str rest, line;
     *out = (struct resolver){ .dots = 1 };
-    bool ok = fs_read_file(r->m->world->fs, STR(RESOLV_CONF), CONF_BYTES_MAX, &text, err);
-    struct str rest = buf_view(&text), line;
-    while (ok && rest.n && str_split(&rest, '\n', &line))
+    if (!world_read(r->m->world, r->arena, STR(RESOLV_CONF), CONF_BYTES_MAX, &rest, err))
+        return err_wrap(err, "could not load resolv.conf");
+    while (rest.n && str_split(&rest, '\n', &line))
         read_line(r->arena, line, out);
-    buf_deinit(&text);
-    return ok || err_wrap(err, "could not load resolv.conf");
+    return true;
 }
 
 /* ---- One name ---- */

@@ -44,27 +44,26 @@ static bool check(struct binding *b, void *config, struct err *err)
 #define VERSION_MINOR_MAX  51 /* 1.51: the newest that we know the answers of */
 #define VERSION_MINOR_USUAL 44 /* where the engine does not say */
 
-static void address(struct refresh *r, struct str *base, struct str *socket)
+static struct str base_url(struct refresh *r)
 {
     const struct docker_config *c = r->config;
-    *base = c->host;
-    *socket = STR_EMPTY;
-    if (str_starts(c->host, STR("unix://"))) {
-        *socket = str_from(c->host, 7);
-        *base = STR("http://localhost");
-    } else if (str_starts(c->host, STR("tcp://"))) {
-        *base = arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6)));
-    }
-    while (str_ends(*base, STR("/")))
-        base->n--;
+    if (str_starts(c->host, STR("unix://")))
+        return STR("http://localhost");
+    bool tcp = str_starts(c->host, STR("tcp://"));
+    return url_without_slash(tcp ? arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6))) : c->host);
+}
+
+static void ask(struct refresh *r, struct str path)
+{
+    const struct docker_config *c = r->config;
+    struct ask *a = refresh_get(r, arena_concat(r->arena, (struct str[]){ base_url(r), path }, 2));
+    if (str_starts(c->host, STR("unix://")))
+        a->unix_socket = str_from(c->host, 7);
 }
 
 enum refresh_next docker_ask_version(struct refresh *r)
 {
-    struct str base, socket;
-    address(r, &base, &socket);
-    struct ask *a = refresh_getf(r, "%.*s/_ping", STR_ARG(base));
-    a->unix_socket = socket;
+    ask(r, STR("/_ping"));
     return REFRESH_ASK;
 }
 
@@ -88,7 +87,7 @@ static int by_name(const void *a, const void *b)
 }
 
 /* {"label":{"x":true,"y=z":true}} */
-static void write_filters(struct refresh *r, struct buf *url)
+static struct str filters(struct refresh *r)
 {
     const struct docker_config *c = r->config;
     const struct docker_filter **sorted = arena_alloc_array(r->arena, c->filters_count, sizeof *sorted);
@@ -96,8 +95,6 @@ static void write_filters(struct refresh *r, struct buf *url)
     struct json_writer w;
     for (size_t i = 0; i < c->filters_count; i++)
         sorted[i] = &c->filters[i];
-    if (c->filters_count == 0)
-        return;
     qsort(sorted, c->filters_count, sizeof *sorted, by_name);
     json_writer_init(&w, &text);
     jw_object(&w);
@@ -116,29 +113,14 @@ static void write_filters(struct refresh *r, struct buf *url)
     }
     jw_object_end(&w);
     jw_object_end(&w);
-    buf_c(url, "?filters=");
-    http_query_escape(url, buf_view(&text));
-    buf_deinit(&text);
+    return arena_str_take(r->arena, &text);
 }
 
 void docker_ask(struct refresh *r, const char *path, bool filtered)
 {
-    struct str base, socket;
-    struct buf url = { 0 };
-    address(r, &base, &socket);
-    buf_printf(&url, "%.*s/v1.%lld%s", STR_ARG(base), (long long)version(r), path);
-    if (filtered)
-        write_filters(r, &url);
-    refresh_get(r, buf_view(&url))->unix_socket = socket;
-    buf_deinit(&url);
-}
-
-const json_t *docker_find(const json_t *array, const char *key, struct str id)
-{
-    for (size_t i = 0; i < json_array_size(array); i++)
-        if (str_eq(js_str(json_array_get(array, i), key), id))
-            return json_array_get(array, i);
-    return NULL;
+    const struct docker_config *c = r->config;
+    struct str url = arena_printf(r->arena, "/v1.%lld%s", (long long)version(r), path);
+    ask(r, filtered && c->filters_count ? refresh_url_with(r, url, "filters", filters(r)) : url);
 }
 
 void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks, struct str id)
@@ -146,7 +128,7 @@ void docker_put_network(struct label_draft *t, const char *prefix, const json_t 
     static const struct label_path members[] = { { "id", "Id" }, { "name", "Name" }, { "scope", "Scope" }, { "internal", "Internal" },
                                                  { "ingress", "Ingress" } };
     struct arena *a = t->group->arena;
-    const json_t *network = docker_find(networks, "Id", id);
+    const json_t *network = js_find(networks, "Id", id);
     if (!network)
         return;
     for (size_t i = 0; i < ARRAY_LEN(members); i++)
@@ -164,7 +146,7 @@ static const json_t *networks_of(const json_t *all, const json_t *container)
         struct str mode = js_text(js_at(container, "HostConfig.NetworkMode"));
         if (!str_starts(mode, STR("container:")))
             break;
-        container = docker_find(all, "Id", str_from(mode, 10));
+        container = js_find(all, "Id", str_from(mode, 10));
         if (!container)
             break;
         networks = js_at(container, "NetworkSettings.Networks");
@@ -182,8 +164,7 @@ static void put_container(struct label_draft *t, const json_t *container)
     label_put_object(t, "__meta_docker_container_label_", json_object_get(container, "Labels"));
 }
 
-static void put_endpoint(struct refresh *r, struct group_draft *g, const json_t *container, const json_t *endpoint,
-                         const json_t *networks)
+static void put_endpoint(struct refresh *r, const json_t *container, const json_t *endpoint, const json_t *networks)
 {
     const struct docker_config *c = r->config;
     const json_t *ports = json_object_get(container, "Ports");
@@ -196,7 +177,7 @@ static void put_endpoint(struct refresh *r, struct group_draft *g, const json_t 
         if (port ? !str_eq(js_str(port, "Type"), STR("tcp")) : any)
             continue;
         any = true;
-        struct label_draft *t = group_draft_target(g);
+        struct label_draft *t = refresh_target(r);
         put_container(t, container);
         docker_put_network(t, "__meta_docker_", networks, js_str(endpoint, "NetworkID"));
         label_put(t, "__meta_docker_network_ip", ip);
@@ -213,8 +194,7 @@ static void put_endpoint(struct refresh *r, struct group_draft *g, const json_t 
     }
 }
 
-static void put_endpoints(struct refresh *r, struct group_draft *g, const json_t *container, const json_t *endpoints,
-                          const json_t *networks)
+static void put_endpoints(struct refresh *r, const json_t *container, const json_t *endpoints, const json_t *networks)
 {
     const struct docker_config *c = r->config;
     const char *key, *first = NULL;
@@ -223,14 +203,13 @@ static void put_endpoints(struct refresh *r, struct group_draft *g, const json_t
     json_object_foreach((json_t *)(uintptr_t)endpoints, key, endpoint)
         if (!json_is_null(endpoint) && (!first || strcmp(key, first) < 0))
             first = key;
-    json_object_foreach((json_t *)(uintptr_t)endpoints, key, endpoint)
-        if (!json_is_null(endpoint) && (!only_first || key == first))
-            put_endpoint(r, g, container, endpoint, networks);
+    json_object_foreach((json_t *)(uintptr_t)endpoints, key,
+                        endpoint) if (!json_is_null(endpoint) && (!only_first || key == first))
+        put_endpoint(r, container, endpoint, networks);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    struct group_draft g;
     if (r->round == 0)
         return docker_ask_version(r);
     if (r->round == 1) {
@@ -242,13 +221,13 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     const json_t *networks = containers ? refresh_array(r, 1, err) : NULL;
     if (!networks)
         return REFRESH_FAILED;
-    group_draft_init(&g, r->arena, STR("Docker"));
+    r->targets.source = STR("Docker");
     for (size_t i = 0; i < json_array_size(containers); i++) {
         const json_t *container = json_array_get(containers, i);
         if (json_array_size(json_object_get(container, "Names")))
-            put_endpoints(r, &g, container, networks_of(containers, container), networks);
+            put_endpoints(r, container, networks_of(containers, container), networks);
     }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    return REFRESH_DONE;
 }
 
 const struct discovery_kind docker_kind = {

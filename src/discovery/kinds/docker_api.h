@@ -25,7 +25,5 @@ enum refresh_next docker_ask_version(struct refresh *r);
 void docker_ask(struct refresh *r, const char *path, bool filtered);
 /* Labels "__meta_docker_network_id" and so on of a network; `prefix` is "__meta_docker_". */
 void docker_put_network(struct label_draft *t, const char *prefix, const json_t *networks, struct str id);
-/* The element of an array with this ID; NULL if there is none. */
-const json_t *docker_find(const json_t *array, const char *key, struct str id);
 
 #endif

@@ -69,12 +69,12 @@ static bool is_tcp(const json_t *port)
 
 /* ---- Roles ---- */
 
-static void put_nodes(struct refresh *r, struct group_draft *g, const json_t *nodes)
+static void put_nodes(struct refresh *r, const json_t *nodes)
 {
     const struct docker_config *c = r->config;
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *node = json_array_get(nodes, i), *manager = json_object_get(node, "ManagerStatus");
-        struct label_draft *t = group_draft_target(g);
+        struct label_draft *t = refresh_target(r);
         put_node(t, node);
         label_put_address(t, js_text(js_at(node, "Status.Addr")), c->common.port);
         label_put(t, SWARM "node_engine_version", js_text(js_at(node, "Description.Engine.EngineVersion")));
@@ -86,12 +86,12 @@ static void put_nodes(struct refresh *r, struct group_draft *g, const json_t *no
     }
 }
 
-static void put_service_target(struct refresh *r, struct group_draft *g, const json_t *service, const json_t *ip, const json_t *port,
+static void put_service_target(struct refresh *r, const json_t *service, const json_t *ip, const json_t *port,
                                const json_t *networks)
 {
     const struct docker_config *c = r->config;
     const json_t *container = js_at(service, "Spec.TaskTemplate.ContainerSpec");
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     put_service(t, service);
     label_put(t, SWARM "service_task_container_hostname", js_str(container, "Hostname"));
     label_put(t, SWARM "service_task_container_image", js_str(container, "Image"));
@@ -103,7 +103,7 @@ static void put_service_target(struct refresh *r, struct group_draft *g, const j
 }
 
 /* Each address with each TCP port, or with the configured one. */
-static void put_services(struct refresh *r, struct group_draft *g, const json_t *services, const json_t *networks)
+static void put_services(struct refresh *r, const json_t *services, const json_t *networks)
 {
     for (size_t i = 0; i < json_array_size(services); i++) {
         const json_t *service = json_array_get(services, i), *ips = js_at(service, "Endpoint.VirtualIPs");
@@ -112,11 +112,11 @@ static void put_services(struct refresh *r, struct group_draft *g, const json_t 
             bool any = false;
             for (size_t p = 0; p < json_array_size(ports); p++)
                 if (is_tcp(json_array_get(ports, p))) {
-                    put_service_target(r, g, service, json_array_get(ips, k), json_array_get(ports, p), networks);
+                    put_service_target(r, service, json_array_get(ips, k), json_array_get(ports, p), networks);
                     any = true;
                 }
             if (!any)
-                put_service_target(r, g, service, json_array_get(ips, k), NULL, networks);
+                put_service_target(r, service, json_array_get(ips, k), NULL, networks);
         }
     }
 }
@@ -125,11 +125,11 @@ struct swarm { /* what tasks are joined with */
     const json_t *services, *nodes, *networks;
 };
 
-static struct label_draft *put_task(struct group_draft *g, const json_t *task, const struct swarm *s, const json_t *port)
+static struct label_draft *put_task(struct refresh *r, const json_t *task, const struct swarm *s, const json_t *port)
 {
-    const json_t *service = docker_find(s->services, "ID", js_str(task, "ServiceID"));
-    const json_t *node = docker_find(s->nodes, "ID", js_str(task, "NodeID"));
-    struct label_draft *t = group_draft_target(g);
+    const json_t *service = js_find(s->services, "ID", js_str(task, "ServiceID"));
+    const json_t *node = js_find(s->nodes, "ID", js_str(task, "NodeID"));
+    struct label_draft *t = refresh_target(r);
     label_put(t, SWARM "task_id", js_str(task, "ID"));
     label_put(t, SWARM "task_desired_state", js_str(task, "DesiredState"));
     label_put(t, SWARM "task_state", js_text(js_at(task, "Status.State")));
@@ -145,39 +145,39 @@ static struct label_draft *put_task(struct group_draft *g, const json_t *task, c
 }
 
 /* An address in a network, with each TCP port of the service, or with the configured one. */
-static void put_attachment(struct refresh *r, struct group_draft *g, const json_t *task, const struct swarm *s, struct str network,
+static void put_attachment(struct refresh *r, const json_t *task, const struct swarm *s, struct str network,
                            struct str ip)
 {
     const struct docker_config *c = r->config;
-    const json_t *ports = js_at(docker_find(s->services, "ID", js_str(task, "ServiceID")), "Endpoint.Ports");
+    const json_t *ports = js_at(js_find(s->services, "ID", js_str(task, "ServiceID")), "Endpoint.Ports");
     bool any = false;
     for (size_t i = 0; i <= json_array_size(ports); i++) {
         const json_t *port = json_array_get(ports, i);
         if (port ? !is_tcp(port) : any)
             continue;
         any = true;
-        struct label_draft *t = put_task(g, task, s, port);
+        struct label_draft *t = put_task(r, task, s, port);
         docker_put_network(t, SWARM, s->networks, network);
         label_put_address(t, ip, port ? js_i64(port, "PublishedPort") : c->common.port);
     }
 }
 
-static void put_tasks(struct refresh *r, struct group_draft *g, const json_t *tasks, const struct swarm *s)
+static void put_tasks(struct refresh *r, const json_t *tasks, const struct swarm *s)
 {
     for (size_t i = 0; i < json_array_size(tasks); i++) {
         const json_t *task = json_array_get(tasks, i), *own = js_at(task, "Status.PortStatus.Ports");
         const json_t *attachments = json_object_get(task, "NetworksAttachments");
-        struct str node = js_text(js_at(docker_find(s->nodes, "ID", js_str(task, "NodeID")), "Status.Addr"));
+        struct str node = js_text(js_at(js_find(s->nodes, "ID", js_str(task, "NodeID")), "Status.Addr"));
         for (size_t k = 0; k < json_array_size(own); k++) {
             const json_t *port = json_array_get(own, k);
             if (is_tcp(port))
-                label_put_address(put_task(g, task, s, port), node, js_i64(port, "PublishedPort"));
+                label_put_address(put_task(r, task, s, port), node, js_i64(port, "PublishedPort"));
         }
         for (size_t k = 0; k < json_array_size(attachments); k++) {
             const json_t *attachment = json_array_get(attachments, k), *addresses = json_object_get(attachment, "Addresses");
             struct str network = js_text(js_at(attachment, "Network.ID"));
             for (size_t n = 0; n < json_array_size(addresses); n++)
-                put_attachment(r, g, task, s, network, without_prefix(js_text(json_array_get(addresses, n))));
+                put_attachment(r, task, s, network, without_prefix(js_text(json_array_get(addresses, n))));
         }
     }
 }
@@ -187,7 +187,6 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     const struct docker_config *c = r->config;
     bool tasks = str_eq(c->role, STR("tasks")), nodes = str_eq(c->role, STR("nodes"));
     const json_t *answers[4] = { 0 };
-    struct group_draft g;
     if (r->round == 0)
         return docker_ask_version(r);
     if (r->round == 1) {
@@ -203,14 +202,15 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     for (size_t i = 0; i < r->answers_count; i++)
         if (!(answers[i] = refresh_array(r, i, err)))
             return REFRESH_FAILED;
-    group_draft_init(&g, r->arena, STR("DockerSwarm"));
+    r->targets.source = STR("DockerSwarm");
     if (nodes)
-        put_nodes(r, &g, answers[0]);
+        put_nodes(r, answers[0]);
     else if (tasks)
-        put_tasks(r, &g, answers[0], &(struct swarm){ .networks = answers[1], .services = answers[2], .nodes = answers[3] });
+        put_tasks(r, answers[0],
+                  &(struct swarm){ .networks = answers[1], .services = answers[2], .nodes = answers[3] });
     else
-        put_services(r, &g, answers[0], answers[1]);
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+        put_services(r, answers[0], answers[1]);
+    return REFRESH_DONE;
 }
 
 const struct discovery_kind dockerswarm_kind = {

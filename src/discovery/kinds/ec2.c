@@ -25,39 +25,33 @@ enum { STATE_START, STATE_ZONES, STATE_INSTANCES };
 
 #define EC2 "__meta_ec2_"
 
-static bool ask_instances(struct refresh *r, struct aws_look *look, struct str token, struct err *err)
+static bool ask_instances(struct refresh *r, struct str token, struct err *err)
 {
-    const struct aws_config *c = r->config;
     struct buf form = { 0 };
-    char name[64];
     http_form_add(&form, "Action", STR("DescribeInstances"));
-    for (size_t i = 0; i < c->filters_count; i++) {
-        snprintf(name, sizeof name, "Filter.%zu.Name", i + 1);
-        http_form_add(&form, name, c->filters[i].name);
-        for (size_t k = 0; k < c->filters[i].values.n; k++) {
-            snprintf(name, sizeof name, "Filter.%zu.Value.%zu", i + 1, k + 1);
-            http_form_add(&form, name, c->filters[i].values.v[k]);
-        }
-    }
+    aws_form_filters(r, &form, "Filter", 1, "Value");
     if (token.n)
         http_form_add(&form, "NextToken", token);
     http_form_add(&form, "Version", STR("2016-11-15"));
-    look->state = STATE_INSTANCES;
-    bool ok = aws_ask(r, look, "ec2", arena_str_take(r->arena, &form), err);
-    return ok;
+    r->state = STATE_INSTANCES;
+    return aws_ask(r, "ec2", arena_str_take(r->arena, &form), err);
+}
+
+/* The first item of a list. */
+static const struct xml_node *first_of(const struct xml_node *n, const char *list)
+{
+    n = xml_child(n, list);
+    return n ? n->first : NULL;
 }
 
 /* Names of zones differ from account to account, their identifiers do not: asked once, and not knowing them is no failure. */
 static void keep_zones(struct refresh *r)
 {
-    struct str body;
-    struct err err = { 0 };
-    const struct xml_node *top = refresh_body(r, 0, &body, &err) ? xml_parse(r->arena, body, &err) : NULL;
-    const struct xml_node *zones = xml_child(top, "availabilityZoneInfo");
+    const struct xml_node *top = refresh_xml(r, 0, &(struct err){ 0 });
     if (!top)
         return;
     refresh_keep(r, STR("zones"), STR("known"));
-    for (const struct xml_node *z = zones ? zones->first : NULL; z; z = z->next)
+    for (const struct xml_node *z = first_of(top, "availabilityZoneInfo"); z; z = z->next)
         refresh_keep(r, arena_printf(r->arena, "zone %.*s", STR_ARG(xml_text(z, "zoneName"))), xml_text(z, "zoneId"));
 }
 
@@ -77,12 +71,11 @@ struct addresses { /* IPv6, of all interfaces */
 
 static void find_addresses(const struct xml_node *instance, struct addresses *out)
 {
-    const struct xml_node *interfaces = xml_child(instance, "networkInterfaceSet");
-    for (const struct xml_node *i = interfaces ? interfaces->first : NULL; i; i = i->next) {
-        const struct xml_node *list = xml_child(i, "ipv6AddressesSet");
+    for (const struct xml_node *i = first_of(instance, "networkInterfaceSet"); i; i = i->next) {
+        const struct xml_node *first = xml_text(i, "subnetId").n ? first_of(i, "ipv6AddressesSet") : NULL;
         int64_t device = 0;
         (void)!num_parse_i64(xml_text(xml_child(i, "attachment"), "deviceIndex"), 10, &device);
-        for (const struct xml_node *a = list && xml_text(i, "subnetId").n ? list->first : NULL; a; a = a->next) {
+        for (const struct xml_node *a = first; a; a = a->next) {
             struct str ip = xml_text(a, "ipv6Address");
             if (out->any.n == 0)
                 out->any = ip;
@@ -101,29 +94,26 @@ static void put_addresses(struct label_draft *t, const struct addresses *a, stru
     for (size_t i = 0; i < a->primary_count; i++)
         buf_printf(&primary, "%s%.*s,", i ? "" : ",", STR_ARG(a->primary[i])); /* gaps tell the devices apart */
     label_put(t, EC2 "default_ipv6_address", usual);
-    label_putf(t, EC2 "primary_ipv6_addresses", "%.*s", STR_ARG(buf_view(&primary)));
+    label_put(t, EC2 "primary_ipv6_addresses", arena_str_take(t->group->arena, &primary));
     label_putf(t, EC2 "ipv6_addresses", "%.*s", STR_ARG(buf_view(&a->all)));
-    buf_deinit(&primary);
 }
 
 /* ",subnet-1,subnet-2,": each once. */
 static void put_subnets(struct label_draft *t, const struct xml_node *instance)
 {
-    const struct xml_node *interfaces = xml_child(instance, "networkInterfaceSet");
     struct buf b = { 0 };
     buf_byte(&b, ',');
-    for (const struct xml_node *i = interfaces ? interfaces->first : NULL; i; i = i->next) {
+    for (const struct xml_node *i = first_of(instance, "networkInterfaceSet"); i; i = i->next) {
         struct str subnet = arena_printf(t->group->arena, ",%.*s,", STR_ARG(xml_text(i, "subnetId")));
         if (subnet.n > 2 && !str_contains(buf_view(&b), subnet))
             buf_str(&b, str_from(subnet, 1));
     }
     if (b.n == 1)
         buf_byte(&b, ',');
-    label_putf(t, EC2 "subnet_id", "%.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
+    label_put(t, EC2 "subnet_id", arena_str_take(t->group->arena, &b));
 }
 
-static void put_instance(struct refresh *r, struct aws_look *look, struct str owner, const struct xml_node *i)
+static void put_instance(struct refresh *r, struct str owner, const struct xml_node *i)
 {
     static const struct {
         const char *label, *element;
@@ -143,12 +133,11 @@ static void put_instance(struct refresh *r, struct aws_look *look, struct str ow
         usual = a.primary[k];
     usual = usual.n ? usual : a.any;
     if (ip.n || usual.n) {
-        struct label_draft *t = group_draft_target(&look->targets);
-        const struct xml_node *tags = xml_child(i, "tagSet");
+        struct label_draft *t = refresh_target(r);
         label_put_address(t, ip.n ? ip : usual, c->common.port);
         for (size_t k = 0; k < ARRAY_LEN(texts); k++)
             label_put(t, texts[k].label, xml_text(i, texts[k].element));
-        label_put(t, EC2 "region", look->credentials.region);
+        label_put(t, EC2 "region", r->targets.source);
         label_put(t, EC2 "owner_id", owner);
         if (xml_text(i, "ipAddress").n) {
             label_put(t, EC2 "public_ip", xml_text(i, "ipAddress"));
@@ -163,57 +152,49 @@ static void put_instance(struct refresh *r, struct aws_look *look, struct str ow
             label_put(t, EC2 "primary_subnet_id", xml_text(i, "subnetId"));
             put_subnets(t, i);
         }
-        for (const struct xml_node *tag = tags ? tags->first : NULL; tag; tag = tag->next)
+        for (const struct xml_node *tag = first_of(i, "tagSet"); tag; tag = tag->next)
             label_put_key(t, EC2 "tag_", xml_text(tag, "key"), xml_text(tag, "value"));
     }
     buf_deinit(&a.all);
 }
 
 /* One page; *token is that of the next. */
-static bool take_instances(struct refresh *r, struct aws_look *look, struct str *token, struct err *err)
+static bool take_instances(struct refresh *r, struct str *token, struct err *err)
 {
-    struct str body;
     const struct answer *answer = &r->answers[0]->answer;
     if (answer->arrived && answer->status != 200)
         return err_set(err, ERR_UNAVAILABLE, "could not describe instances: status %d: %.*s", answer->status,
                        STR_ARG(aws_element(buf_view(&answer->body), "Message")));
-    const struct xml_node *top = refresh_body(r, 0, &body, err) ? xml_parse(r->arena, body, err) : NULL;
-    const struct xml_node *reservations = xml_child(top, "reservationSet");
+    const struct xml_node *top = refresh_xml(r, 0, err);
     if (!top)
         return false;
-    for (const struct xml_node *s = reservations ? reservations->first : NULL; s; s = s->next) {
-        const struct xml_node *instances = xml_child(s, "instancesSet");
-        for (const struct xml_node *i = instances ? instances->first : NULL; i; i = i->next)
-            put_instance(r, look, xml_text(s, "ownerId"), i);
-    }
+    for (const struct xml_node *s = first_of(top, "reservationSet"); s; s = s->next)
+        for (const struct xml_node *i = first_of(s, "instancesSet"); i; i = i->next)
+            put_instance(r, xml_text(s, "ownerId"), i);
     *token = xml_text(top, "nextToken");
     return true;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    struct aws_look *look;
     struct str token = STR_EMPTY;
-    enum refresh_next next = aws_sign_in(r, "ec2", &look, err);
+    enum refresh_next next = aws_sign_in(r, "ec2", err);
     if (next != REFRESH_DONE)
         return next;
-    if (look->state == STATE_START) {
-        group_draft_init(&look->targets, r->arena, look->credentials.region);
-        if (refresh_kept(r, STR("zones")).n == 0) {
-            look->state = STATE_ZONES;
-            return aws_ask(r, look, "ec2", STR("Action=DescribeAvailabilityZones&Version=2016-11-15"), err) ? REFRESH_ASK
-                                                                                                          : REFRESH_FAILED;
-        }
+    if (r->state == STATE_START && refresh_kept(r, STR("zones")).n == 0) {
+        struct str form = STR("Action=DescribeAvailabilityZones&Version=2016-11-15");
+        r->state = STATE_ZONES;
+        return aws_ask(r, "ec2", form, err) ? REFRESH_ASK : REFRESH_FAILED;
     }
-    if (look->state == STATE_ZONES)
+    if (r->state == STATE_ZONES)
         keep_zones(r);
-    if (look->state == STATE_INSTANCES) {
-        if (!take_instances(r, look, &token, err))
+    if (r->state == STATE_INSTANCES) {
+        if (!take_instances(r, &token, err))
             return REFRESH_FAILED;
         if (token.n == 0)
-            return refresh_put(r, &look->targets, err) ? REFRESH_DONE : REFRESH_FAILED;
+            return REFRESH_DONE;
     }
-    return ask_instances(r, look, token, err) ? REFRESH_ASK : REFRESH_FAILED;
+    return ask_instances(r, token, err) ? REFRESH_ASK : REFRESH_FAILED;
 }
 
 const struct discovery_kind ec2_kind = {

@@ -1,4 +1,5 @@
 /* elasticache_sd: nodes of AWS's cache clusters, and its serverless caches. */
+#include "base/mem.h"
 #include "discovery/kinds/aws_api.h"
 #include "discovery/kinds/rows.h"
 
@@ -34,14 +35,7 @@ static const char of_node[] =
     "CacheNodeId=id CacheNodeStatus=status CacheNodeCreateTime=create_time CustomerAvailabilityZone=availability_zone "
     "CustomerOutpostArn SourceCacheNodeId ParameterGroupStatus Endpoint.Address Endpoint.Port";
 
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
-{
-    return aws_ask_form(r, q, next, "elasticache", "2015-02-02", err);
-}
-
-struct caches { /* what a look knows; arrays */
-    const json_t *serverless, *clusters;
-};
+static const struct aws_api api = { "elasticache", "2015-02-02" };
 
 /* ---- Lists ---- */
 
@@ -50,18 +44,22 @@ static const struct list_form serverless_form = {
     .next = "DescribeServerlessCachesResult.NextToken",
     .parameter = "NextToken",
     .xml = true,
-    .ask = ask,
+    .ask = aws_ask_form,
+    .api = &api,
 };
 static const struct list_form clusters_form = {
     .items = "DescribeCacheClustersResult.CacheClusters.CacheCluster",
     .next = "DescribeCacheClustersResult.Marker",
     .parameter = "Marker",
     .xml = true,
-    .ask = ask,
+    .ask = aws_ask_form,
+    .api = &api,
 };
-static const struct list_form tags_form = { .items = "ListTagsForResourceResult.TagList.Tag", .xml = true, .ask = ask };
+static const struct list_form tags_form = {
+    .items = "ListTagsForResourceResult.TagList.Tag", .xml = true, .ask = aws_ask_form, .api = &api
+};
 
-static struct list_query query(struct refresh *r, bool serverless, struct str name)
+static void add_caches(struct refresh *r, bool serverless, struct str name)
 {
     struct buf body = { 0 };
     http_form_add(&body, serverless ? "MaxResults" : "MaxRecords", serverless ? STR("50") : STR("100"));
@@ -69,11 +67,10 @@ static struct list_query query(struct refresh *r, bool serverless, struct str na
         http_form_add(&body, "ShowCacheNodeInfo", STR("true"));
     if (name.n)
         http_form_add(&body, serverless ? "ServerlessCacheName" : "CacheClusterId", name);
-    struct list_query q = { .url = serverless ? STR("DescribeServerlessCaches") : STR("DescribeCacheClusters"),
-                            .form = serverless ? &serverless_form : &clusters_form,
-                            .body = arena_str(r->arena, buf_view(&body)) };
-    buf_deinit(&body);
-    return q;
+    lists_add(r,
+              (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches") : STR("DescribeCacheClusters"),
+                                   .form = serverless ? &serverless_form : &clusters_form,
+                                   .body = arena_str_take(r->arena, &body) });
 }
 
 /* "arn:aws:elasticache:<region>:<account>:serverlesscache:<name>", or :replicationgroup:. Others are ignored. */
@@ -88,44 +85,36 @@ static bool take_apart(struct str arn, bool *serverless, struct str *name)
 }
 
 /* The configured ones; all of a sort of which none is configured. */
-static enum refresh_next fetch_caches(struct refresh *r, struct aws_look *look, struct err *err)
+static void plan_caches(struct refresh *r)
 {
     const struct aws_config *c = r->config;
-    struct list_query *lists = arena_alloc_array(r->arena, c->clusters.n + 2, sizeof *lists);
-    size_t n = 0, of_sort[2] = { 0 };
+    size_t of_sort[2] = { 0 };
     for (size_t i = 0; i < c->clusters.n; i++) {
         bool serverless;
         struct str name;
         if (!take_apart(c->clusters.v[i], &serverless, &name))
             continue;
-        lists[n++] = query(r, serverless, name);
+        add_caches(r, serverless, name);
         of_sort[serverless]++;
     }
     for (size_t i = 0; i < 2; i++)
         if (of_sort[i] == 0)
-            lists[n++] = query(r, i == 1, STR_EMPTY);
-    enum refresh_next next = lists_fetch(r, lists, n, err);
-    if (next != REFRESH_DONE)
-        return next;
-    json_t *serverless = refresh_new_array(r), *clusters = refresh_new_array(r);
-    for (size_t i = 0; i < n; i++)
-        json_array_extend(lists[i].form == &serverless_form ? serverless : clusters, (json_t *)(uintptr_t)lists_items(r, i));
-    struct caches *found = look->own = ARENA_NEW(r->arena, struct caches);
-    *found = (struct caches){ serverless, clusters };
-    return next;
+            add_caches(r, i == 1, STR_EMPTY);
 }
 
-static enum refresh_next fetch_tags(struct refresh *r, const struct caches *c, struct err *err)
+/* The look keeps all caches in one array; the first r->state of them are serverless. */
+static void plan_tags(struct refresh *r)
 {
-    size_t serverless = json_array_size(c->serverless), n = serverless + json_array_size(c->clusters);
-    struct list_query *lists = arena_alloc_array(r->arena, n + 1, sizeof *lists);
-    for (size_t i = 0; i < n; i++) {
-        const json_t *cache = i < serverless ? json_array_get(c->serverless, i) : json_array_get(c->clusters, i - serverless);
+    struct aws_look *look = r->memory;
+    json_t *caches = look->own = lists_all(r, &serverless_form);
+    r->state = int_from_size(json_array_size(caches));
+    json_array_extend(caches, lists_all(r, &clusters_form));
+    for (size_t i = 0; i < json_array_size(caches); i++) {
         struct buf body = { 0 };
-        http_form_add(&body, "ResourceName", js_str(cache, "ARN"));
-        lists[i] = (struct list_query){ .url = STR("ListTagsForResource"), .form = &tags_form, .body = arena_str_take(r->arena, &body) };
+        http_form_add(&body, "ResourceName", js_str(json_array_get(caches, i), "ARN"));
+        struct str form = arena_str_take(r->arena, &body);
+        lists_add(r, (struct list_query){ STR("ListTagsForResource"), &tags_form, .body = form });
     }
-    return lists_fetch(r, lists, n, err);
 }
 
 /* ---- Labels ---- */
@@ -143,10 +132,10 @@ static void put_endpoint(struct label_draft *t, const json_t *endpoint)
         label_putf(t, "__address__", "%.*s:%.*s", STR_ARG(js_str(endpoint, "Address")), STR_ARG(port));
 }
 
-static void put_serverless(struct group_draft *g, const json_t *cache, const json_t *tags)
+static void put_serverless(struct refresh *r, const json_t *cache, const json_t *tags)
 {
     const json_t *security = js_at(cache, "SecurityGroupIds.SecurityGroupId"), *subnets = js_at(cache, "SubnetIds.SubnetId");
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put(t, META "deployment_option", STR("serverless"));
     aws_put_members(t, SERVERLESS, of_serverless, cache);
     for (size_t i = 0; i < js_count(security); i++)
@@ -175,11 +164,11 @@ static void put_log_deliveries(struct label_draft *t, const json_t *all)
             put_numbered(t, rows[k].prefix, i, js_text(js_at(js_item(all, i), rows[k].path)));
 }
 
-static void put_node(struct group_draft *g, const json_t *cluster, const json_t *tags, const json_t *node)
+static void put_node(struct refresh *r, const json_t *cluster, const json_t *tags, const json_t *node)
 {
     const json_t *security = js_at(cluster, "SecurityGroups.member"), *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
-    struct str removed = js_text(gone), list = js_tags(g->arena, gone, STR(","));
-    struct label_draft *t = group_draft_target(g);
+    struct str removed = js_text(gone), list = js_tags(r->arena, gone, STR(","));
+    struct label_draft *t = refresh_target(r);
     label_put(t, META "deployment_option", STR("node"));
     aws_put_members(t, CLUSTER, of_cluster, cluster);
     label_put(t, CLUSTER "pending_modified_values_cache_node_ids_to_remove", list.n > 2 ? str_sub(list, 1, list.n - 2) : removed);
@@ -193,28 +182,22 @@ static void put_node(struct group_draft *g, const json_t *cluster, const json_t 
     put_endpoint(t, json_object_get(node, "Endpoint"));
 }
 
+static void put_caches(struct refresh *r)
+{
+    const struct aws_look *look = r->memory;
+    for (size_t i = 0; i < (size_t)r->state; i++)
+        put_serverless(r, json_array_get(look->own, i), lists_items(r, i));
+    for (size_t i = (size_t)r->state; i < json_array_size(look->own); i++) {
+        const json_t *cluster = json_array_get(look->own, i), *nodes = js_at(cluster, "CacheNodes.CacheNode");
+        for (size_t k = 0; k < js_count(nodes); k++)
+            put_node(r, cluster, lists_items(r, i), js_item(nodes, k));
+    }
+}
+
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    struct aws_look *look;
-    struct group_draft g;
-    enum refresh_next next = aws_sign_in(r, "elasticache", &look, err);
-    if (next == REFRESH_DONE && !look->own)
-        next = fetch_caches(r, look, err);
-    if (next == REFRESH_DONE)
-        next = fetch_tags(r, look->own, err);
-    if (next != REFRESH_DONE)
-        return next;
-    const struct caches *c = look->own;
-    size_t serverless = json_array_size(c->serverless);
-    group_draft_init(&g, r->arena, look->credentials.region);
-    for (size_t i = 0; i < serverless; i++)
-        put_serverless(&g, json_array_get(c->serverless, i), lists_items(r, i));
-    for (size_t i = 0; i < json_array_size(c->clusters); i++) {
-        const json_t *cluster = json_array_get(c->clusters, i), *nodes = js_at(cluster, "CacheNodes.CacheNode");
-        for (size_t k = 0; k < js_count(nodes); k++)
-            put_node(&g, cluster, lists_items(r, serverless + i), js_item(nodes, k));
-    }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    static lists_step *const steps[] = { plan_caches, plan_tags, put_caches, NULL };
+    return aws_walk(r, "elasticache", steps, err);
 }
 
 const struct discovery_kind elasticache_kind = {

@@ -78,21 +78,18 @@ static void put_instance(struct label_draft *t, struct str app, const struct xml
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct eureka_config *c = r->config;
-    struct str body;
     if (r->round == 0) {
         refresh_getf(r, "%.*s/apps", STR_ARG(c->server));
         return REFRESH_ASK;
     }
-    const struct xml_node *apps = refresh_body(r, 0, &body, err) ? xml_parse(r->arena, body, err) : NULL;
+    const struct xml_node *apps = refresh_xml(r, 0, err);
     if (!apps)
         return REFRESH_FAILED;
-    struct group_draft g;
-    group_draft_init(&g, r->arena, STR("eureka"));
     for (const struct xml_node *app = apps->first; app; app = app->next)
         for (const struct xml_node *i = str_eq(app->name, STR("application")) ? app->first : NULL; i; i = i->next)
             if (str_eq(i->name, STR("instance")))
-                put_instance(group_draft_target(&g), xml_text(app, "name"), i);
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+                put_instance(refresh_target(r), xml_text(app, "name"), i);
+    return REFRESH_DONE;
 }
 
 const struct discovery_kind eureka_kind = {

@@ -23,17 +23,10 @@ static const struct bind fields[] = {
     KIND_HTTP(struct hetzner_config),
     KIND_REFRESH(struct hetzner_config, "1m", .always = true),
     KIND_PORT(struct hetzner_config, "80"),
-    BIND_SCALAR(struct hetzner_config, role, "role", "hcloud or robot.", &role_scalar, .always = true),
+    BIND_SCALAR(struct hetzner_config, role, "role", "hcloud or robot.", &role_scalar, .always = true,
+                .required = "role missing (one of: robot, hcloud)"),
     BIND_STR(struct hetzner_config, label_selector, "label_selector", "Which servers, by their labels (hcloud)."),
 };
-
-static bool check(struct binding *b, void *config, struct err *err)
-{
-    const struct hetzner_config *c = config;
-    if (c->role.n == 0)
-        return err_set(err, ERR_INVALID, "role missing (one of: robot, hcloud)");
-    return kind_check_http(b, config, err);
-}
 
 #define META   "__meta_hetzner_"
 #define HCLOUD META "hcloud_"
@@ -53,7 +46,7 @@ static void put_private(struct label_draft *t, const json_t *nets, const json_t 
                 label_put_key(t, HCLOUD "private_ipv4_", js_str(json_array_get(networks, k), "name"), js_str(json_array_get(nets, i), "ip"));
 }
 
-static void put_cloud(struct refresh *r, struct label_draft *t, const json_t *s)
+static void put_cloud(struct refresh *r, const json_t *s)
 {
     static const struct label_path paths[] = {
         { META "server_id", "id" },
@@ -75,6 +68,8 @@ static void put_cloud(struct refresh *r, struct label_draft *t, const json_t *s)
     };
     const char *key;
     json_t *value;
+    struct label_draft *t = refresh_target(r);
+    label_put(t, META "role", STR("hcloud"));
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put_i64(t, HCLOUD "memory_size_gb", whole(js_at(s, "server_type.memory")));
     label_put_i64(t, HCLOUD "disk_size_gb", whole(js_at(s, "server_type.disk")));
@@ -85,13 +80,15 @@ static void put_cloud(struct refresh *r, struct label_draft *t, const json_t *s)
         label_put_key(t, HCLOUD "labelpresent_", str_c(key), STR("true"));
 }
 
-static void put_robot(struct refresh *r, struct label_draft *t, const json_t *element)
+static void put_robot(struct refresh *r, const json_t *element)
 {
     static const struct label_path paths[] = {
         { META "server_id", "server_number" }, { META "server_name", "server_name" }, { META "server_status", "status" },
         { META "public_ipv4", "server_ip" },   { META "robot_product", "product" },   { META "robot_cancelled", "cancelled" },
     };
     const json_t *s = json_object_get(element, "server"), *subnets = json_object_get(s, "subnet");
+    struct label_draft *t = refresh_target(r);
+    label_put(t, META "role", STR("robot"));
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put(t, META "datacenter", arena_lower(r->arena, js_str(s, "dc"))); /* as it was called once */
     label_put(t, META "robot_datacenter", arena_lower(r->arena, js_str(s, "dc")));
@@ -106,43 +103,25 @@ static void put_robot(struct refresh *r, struct label_draft *t, const json_t *el
     }
 }
 
-static struct str servers_url(struct refresh *r)
-{
-    const struct hetzner_config *c = r->config;
-    struct buf url = { 0 };
-    buf_c(&url, "https://api.hetzner.cloud/v1/servers?per_page=50");
-    if (c->label_selector.n) {
-        buf_c(&url, "&label_selector=");
-        http_query_escape(&url, c->label_selector);
-    }
-    return arena_str_take(r->arena, &url);
-}
-
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     static const struct list_form servers = { .items = "servers", .next = "meta.pagination.next_page", .parameter = "page" };
     static const struct list_form networks = { .items = "networks", .next = "meta.pagination.next_page", .parameter = "page" };
     static const struct list_form whole_answer = { 0 };
     const struct hetzner_config *c = r->config;
-    bool cloud = str_eq(c->role, STR("hcloud"));
-    const struct list_query of_cloud[] = { { .url = servers_url(r), .form = &servers },
-                                           { .url = STR("https://api.hetzner.cloud/v1/networks?per_page=50"), .form = &networks } };
+    struct str url = STR("https://api.hetzner.cloud/v1/servers?per_page=50");
+    url = refresh_url_with(r, url, "label_selector", c->label_selector);
+    const struct list_query of_cloud[] = { { .url = url, .form = &servers },
+                                           { .url = STR("https://api.hetzner.cloud/v1/networks?per_page=50"),
+                                             .form = &networks } };
     const struct list_query of_robot[] = { { .url = STR("https://robot-ws.your-server.de/server"), .form = &whole_answer } };
-    enum refresh_next next = cloud ? lists_fetch(r, of_cloud, 2, err) : lists_fetch(r, of_robot, 1, err);
-    struct group_draft g;
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, STR("hetzner"));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++) {
-        struct label_draft *t = group_draft_target(&g);
-        label_put(t, META "role", c->role);
-        (cloud ? put_cloud : put_robot)(r, t, json_array_get(lists_items(r, 0), i));
-    }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    if (str_eq(c->role, STR("hcloud")))
+        return lists_each(r, of_cloud, 2, put_cloud, err);
+    return lists_each(r, of_robot, 1, put_robot, err);
 }
 
 const struct discovery_kind hetzner_kind = {
-    KIND_BIND("hetzner.plain", struct hetzner_config, fields, "hetzner_sd_configs", check),
+    KIND_BIND("hetzner.plain", struct hetzner_config, fields, "hetzner_sd_configs", kind_check_http),
     .name = "hetzner",
     .refresh = refresh,
 };

@@ -1,4 +1,5 @@
 /* http_sd: a list of targets at a URL. */
+#include "base/num.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/refresh.h"
 #include "discovery/target_list.h"
@@ -42,13 +43,13 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     if (r->round == 0) {
         struct ask *a = refresh_get(r, c->url);
         ask_header(a, "Accept", STR("application/json"));
-        ask_header(a, "X-Prometheus-Refresh-Interval-Seconds", refresh_seconds(r));
+        struct buf seconds = { 0 };
+        num_write_f64(&seconds, (double)c->common.refresh_ms / 1e3, 'f', -1);
+        ask_header(a, "X-Prometheus-Refresh-Interval-Seconds", arena_str_take(r->arena, &seconds));
         return REFRESH_ASK;
     }
-    if (take(r, c, err))
-        return REFRESH_DONE;
-    counter_add_shared(&r->m->world->stats->http_failures, 1);
-    return REFRESH_FAILED;
+    r->failures = &r->m->world->stats->http_failures;
+    return take(r, c, err) ? REFRESH_DONE : REFRESH_FAILED;
 }
 
 const struct discovery_kind http_kind = {

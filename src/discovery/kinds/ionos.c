@@ -8,19 +8,12 @@ struct ionos_config {
 };
 
 static const struct bind fields[] = {
-    BIND_STR(struct ionos_config, datacenter_id, "datacenter_id", "Data centre.", .always = true),
+    BIND_STR(struct ionos_config, datacenter_id, "datacenter_id", "Data centre.", .always = true,
+             .required = "datacenter id can't be empty"),
     KIND_HTTP(struct ionos_config),
     KIND_REFRESH(struct ionos_config, "1m", .always = true),
     KIND_PORT(struct ionos_config, "80"),
 };
-
-static bool check(struct binding *b, void *config, struct err *err)
-{
-    const struct ionos_config *c = config;
-    if (c->datacenter_id.n == 0)
-        return err_set(err, ERR_INVALID, "datacenter id can't be empty");
-    return kind_check_http(b, config, err);
-}
 
 #define META "__meta_ionos_server_"
 
@@ -40,7 +33,7 @@ static struct str addresses(struct arena *a, const json_t *interfaces, const str
     return arena_str_take(a, &b);
 }
 
-static void put_server(struct refresh *r, struct group_draft *g, const json_t *s)
+static void put_server(struct refresh *r, const json_t *s)
 {
     static const struct label_path paths[] = {
         { META "availability_zone", "properties.availabilityZone" },
@@ -58,7 +51,7 @@ static void put_server(struct refresh *r, struct group_draft *g, const json_t *s
     struct str first = STR_EMPTY, other, all = addresses(r->arena, interfaces, NULL, &first);
     if (all.n == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_putf(t, META "servers_id", "%.*s/servers", STR_ARG(c->datacenter_id));
     label_put(t, META "boot_image_id", js_text(js_at(json_array_get(volumes, 0), "properties.image")));
@@ -78,18 +71,11 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         .url = arena_printf(r->arena, "https://api.ionos.com/cloudapi/v6/datacenters/%.*s/servers?depth=3", STR_ARG(c->datacenter_id)),
         .form = &servers,
     };
-    struct group_draft g;
-    enum refresh_next next = lists_fetch(r, &list, 1, err);
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, STR("ionos"));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_server(r, &g, json_array_get(lists_items(r, 0), i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    return lists_each(r, &list, 1, put_server, err);
 }
 
 const struct discovery_kind ionos_kind = {
-    KIND_BIND("ionos.plain", struct ionos_config, fields, "ionos_sd_configs", check),
+    KIND_BIND("ionos.plain", struct ionos_config, fields, "ionos_sd_configs", kind_check_http),
     .name = "ionos",
     .refresh = refresh,
 };

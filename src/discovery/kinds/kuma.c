@@ -1,7 +1,6 @@
 /* kuma_sd: the data planes that Kuma's control plane assigns to be monitored. */
 #include "discovery/kinds/rows.h"
 #include "discovery/refresh.h"
-#include "json/writer.h"
 #include "model/duration.h"
 
 struct kuma_config {
@@ -47,36 +46,26 @@ static void put_target(struct label_draft *t, const json_t *assignment, const js
     label_put(t, "__metrics_path__", js_str(target, "metrics_path"));
 }
 
+/* The request goes on from what the last answer said, if there was one. */
 static void ask(struct refresh *r)
 {
     const struct kuma_config *c = r->config;
-    struct str version = refresh_kept(r, STR("version")), nonce = refresh_kept(r, STR("nonce")), server = c->server;
+    struct str version = refresh_kept(r, STR("version")), nonce = refresh_kept(r, STR("nonce"));
     struct buf body = { 0 }, timeout = { 0 };
-    struct json_writer w;
-    while (str_ends(server, STR("/")))
-        server.n--;
     duration_write(&timeout, c->fetch_timeout_ms);
-    struct ask *a = refresh_getf(r, "%.*s/v3/discovery:monitoringassignments?fetch-timeout=%.*s", STR_ARG(server),
-                                 STR_ARG(buf_view(&timeout)));
-    json_writer_init(&w, &body);
-    jw_object(&w);
+    struct ask *a = refresh_getf(r, "%.*s/v3/discovery:monitoringassignments?fetch-timeout=%s",
+                                 STR_ARG(url_without_slash(c->server)), arena_str_take(r->arena, &timeout).p);
+    buf_byte(&body, '{');
     if (version.n)
-        jw_kv(&w, STR("version_info"), version);
-    jw_key(&w, STR("node"));
-    jw_object(&w);
-    jw_kv(&w, STR("id"), c->client_id.n ? c->client_id : r->m->world->host_name);
-    jw_object_end(&w);
-    jw_kv(&w, STR("type_url"), STR(TYPE_URL));
+        buf_printf(&body, "\"version_info\":%s,", js_quote(r->arena, version));
+    buf_printf(&body, "\"node\":{\"id\":%s},\"type_url\":\"" TYPE_URL "\"",
+               js_quote(r->arena, c->client_id.n ? c->client_id : r->m->world->host_name));
     if (nonce.n)
-        jw_kv(&w, STR("response_nonce"), nonce);
-    jw_object_end(&w);
-    a->method = STR("POST");
-    a->body = arena_str(&a->arena, buf_view(&body));
+        buf_printf(&body, ",\"response_nonce\":%s", js_quote(r->arena, nonce));
+    buf_byte(&body, '}');
     a->timeout_ms = c->fetch_timeout_ms + 15000;
-    ask_header(a, "Content-Type", STR("application/json"));
+    ask_post(a, "application/json", arena_str_take(r->arena, &body));
     ask_header(a, "Accept", STR("application/json"));
-    buf_deinit(&body);
-    buf_deinit(&timeout);
 }
 
 static bool take(struct refresh *r, struct err *err)
@@ -86,18 +75,16 @@ static bool take(struct refresh *r, struct err *err)
         return false;
     const json_t *resources = json_object_get(answer, "resources");
     struct str type = js_str(answer, "type_url"), version = js_str(answer, "version_info"), nonce = js_str(answer, "nonce");
-    struct group_draft g;
     if (!str_eq(type, STR(TYPE_URL)))
         return err_set(err, ERR_INVALID, "received invalid typeURL for Kuma MADS v1 Resource: %.*s", STR_ARG(type));
-    group_draft_init(&g, r->arena, STR("kuma"));
     for (size_t i = 0; i < json_array_size(resources); i++) {
         const json_t *assignment = json_array_get(resources, i), *targets = json_object_get(assignment, "targets");
         for (size_t k = 0; k < json_array_size(targets); k++)
-            put_target(group_draft_target(&g), assignment, json_array_get(targets, k));
+            put_target(refresh_target(r), assignment, json_array_get(targets, k));
     }
     refresh_keep(r, STR("version"), version);
     refresh_keep(r, STR("nonce"), nonce);
-    return refresh_put(r, &g, err);
+    return true;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
@@ -112,10 +99,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         counter_add_shared(&stats->kuma_fetch_skipped, 1);
         return REFRESH_DONE;
     }
-    if (take(r, err))
-        return REFRESH_DONE;
-    counter_add_shared(&stats->kuma_fetch_failures, 1);
-    return REFRESH_FAILED;
+    r->failures = &stats->kuma_fetch_failures;
+    return take(r, err) ? REFRESH_DONE : REFRESH_FAILED;
 }
 
 const struct discovery_kind kuma_kind = {

@@ -6,12 +6,7 @@ static const struct bind fields[] = { AWS_OF_MACHINES, KIND_HTTP(struct aws_conf
 
 #define META "__meta_lightsail_"
 
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
-{
-    return aws_ask_json(r, q, next, "lightsail", "Lightsail_20161128", err);
-}
-
-static void put_instance(struct group_draft *g, struct str region, const json_t *i)
+static void put_instance(struct refresh *r, const json_t *i)
 {
     static const struct label_path paths[] = {
         { META "availability_zone", "location.availabilityZone" },
@@ -23,34 +18,25 @@ static void put_instance(struct group_draft *g, struct str region, const json_t 
         { META "private_ip", "privateIpAddress" },
         { META "public_ip", "publicIpAddress" },
     };
-    struct label_draft *t = group_draft_target(g);
+    if (js_str(i, "privateIpAddress").n == 0)
+        return;
+    struct label_draft *t = refresh_target(r);
+    label_put_address(t, js_str(i, "privateIpAddress"), r->m->config->port);
     label_put_paths(t, paths, ARRAY_LEN(paths), i);
-    label_put(t, META "region", region);
-    label_put(t, META "ipv6_addresses", js_tags(g->arena, json_object_get(i, "ipv6Addresses"), STR(",")));
+    label_put(t, META "region", r->targets.source);
+    label_put(t, META "ipv6_addresses", js_tags(r->arena, json_object_get(i, "ipv6Addresses"), STR(",")));
     aws_put_tags(t, META "tag_", json_object_get(i, "tags"));
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form form = { .items = "instances", .next = "nextPageToken", .parameter = "pageToken", .ask = ask };
+    static const struct aws_api api = { "lightsail", "Lightsail_20161128" };
+    static const struct list_form form = {
+        .items = "instances", .next = "nextPageToken", .parameter = "pageToken", .ask = aws_ask_json, .api = &api
+    };
     static const struct list_query list = { .url = STR_INIT("GetInstances"), .form = &form };
-    struct aws_look *look;
-    struct group_draft g;
-    enum refresh_next next = aws_sign_in(r, "lightsail", &look, err);
-    if (next == REFRESH_DONE)
-        next = lists_fetch(r, &list, 1, err);
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, look->credentials.region);
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++) {
-        const json_t *instance = json_array_get(lists_items(r, 0), i);
-        struct str ip = js_str(instance, "privateIpAddress");
-        if (ip.n == 0)
-            continue;
-        put_instance(&g, look->credentials.region, instance);
-        label_put_address(&g.targets[g.targets_count - 1], ip, r->m->config->port);
-    }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    enum refresh_next next = aws_sign_in(r, "lightsail", err);
+    return next == REFRESH_DONE ? lists_each(r, &list, 1, put_instance, err) : next;
 }
 
 const struct discovery_kind lightsail_kind = {

@@ -22,14 +22,6 @@ struct ips { /* of an instance, by what they are */
     struct buf extra; /* with the separator around each */
 };
 
-static const json_t *find(const json_t *array, const char *key, struct str text)
-{
-    for (size_t i = 0; i < json_array_size(array); i++)
-        if (str_eq(js_str(json_array_get(array, i), key), text))
-            return json_array_get(array, i);
-    return NULL;
-}
-
 static void add(struct buf *b, struct str separator, struct str text)
 {
     if (b->n == 0)
@@ -42,7 +34,7 @@ static void sort_ips(const json_t *instance, const json_t *known, struct str sep
 {
     const json_t *own = json_object_get(instance, "ipv4");
     for (size_t i = 0; i < json_array_size(own); i++) {
-        const json_t *ip = find(known, "address", js_text(json_array_get(own, i)));
+        const json_t *ip = js_find(known, "address", js_text(json_array_get(own, i)));
         const json_t **place = js_bool(ip, "public") ? &out->public : &out->private;
         if (!ip)
             continue;
@@ -66,7 +58,7 @@ static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t
     struct buf all = { 0 };
     if (rest.n == 0 || !str_split(&rest, '/', &own))
         return;
-    const json_t *ip = find(ips, "address", own);
+    const json_t *ip = js_find(ips, "address", own);
     label_put(t, META "public_ipv6", js_str(ip, "address"));
     put_reverse(t, META "public_ipv6_rdns", ip);
     for (size_t i = 0; i < json_array_size(ranges); i++) {
@@ -74,11 +66,10 @@ static void put_ipv6(struct label_draft *t, const json_t *instance, const json_t
         if (str_eq(js_str(range, "route_target"), own))
             add(&all, separator, arena_printf(t->group->arena, "%.*s/%lld", STR_ARG(js_str(range, "range")), (long long)js_i64(range, "prefix")));
     }
-    label_putf(t, META "ipv6_ranges", "%.*s", STR_ARG(buf_view(&all)));
-    buf_deinit(&all);
+    label_put(t, META "ipv6_ranges", arena_str_take(t->group->arena, &all));
 }
 
-static void put_instance(struct refresh *r, struct group_draft *g, const json_t *instance)
+static void put_instance(struct refresh *r, const json_t *instance)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "id" }, { META "instance_label", "label" }, { META "image", "image" },
@@ -94,7 +85,7 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
     struct ips ips = { 0 };
     if (json_array_size(json_object_get(instance, "ipv4")) == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     sort_ips(instance, all, c->tag_separator, &ips);
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
     for (size_t i = 0; i < ARRAY_LEN(mebibytes); i++)
@@ -107,8 +98,7 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
     put_reverse(t, META "private_ipv4_rdns", ips.private);
     put_ipv6(t, instance, all, lists_items(r, 2), c->tag_separator);
     label_put(t, META "tags", js_tags(r->arena, json_object_get(instance, "tags"), c->tag_separator));
-    label_putf(t, META "extra_ips", "%.*s", STR_ARG(buf_view(&ips.extra)));
-    buf_deinit(&ips.extra);
+    label_put(t, META "extra_ips", arena_str_take(r->arena, &ips.extra));
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
@@ -120,18 +110,11 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
         { .url = STR_INIT("https://api.linode.com/v4/networking/ipv6/ranges?page_size=500"), .form = &form },
     };
     const struct linode_config *c = r->config;
-    struct group_draft g;
     if (r->round == 0 && c->region.n)
         lists_header(r, "X-Filter", arena_printf(r->arena, "{\"region\": \"%.*s\"}", STR_ARG(c->region)));
-    enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
-    if (next == REFRESH_FAILED)
-        counter_add_shared(&r->m->world->stats->linode_failures, 1);
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, STR("Linode"));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_instance(r, &g, json_array_get(lists_items(r, 0), i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    r->failures = &r->m->world->stats->linode_failures;
+    r->targets.source = STR("Linode");
+    return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);
 }
 
 const struct discovery_kind linode_kind = {

@@ -119,18 +119,14 @@ static bool put_app(struct refresh *r, const json_t *app, struct err *err)
 static bool authorize(struct refresh *r, struct ask *a, struct err *err)
 {
     const struct marathon_config *c = r->config;
-    struct buf file = { 0 };
     struct str token = c->auth_token;
     if (c->auth_token_file.n) {
-        if (!fs_read_file(r->m->world->fs, c->auth_token_file, TOKEN_BYTES_MAX, &file, err)) {
-            buf_deinit(&file);
+        if (!world_read(r->m->world, r->arena, c->auth_token_file, TOKEN_BYTES_MAX, &token, err))
             return err_wrap(err, "unable to read auth token file %.*s", STR_ARG(c->auth_token_file));
-        }
-        token = str_trim(buf_view(&file));
+        token = str_trim(token);
     }
     if (token.n)
         ask_header(a, "Authorization", arena_printf(r->arena, "token=%.*s", STR_ARG(token)));
-    buf_deinit(&file);
     return true;
 }
 

@@ -6,12 +6,9 @@ static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"), KI
 
 #define META "__meta_msk_"
 
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
-{
-    return aws_ask_get(r, q, next, "kafka", err);
-}
+static const struct aws_api api = { .service = "kafka" };
 
-static void put_node(struct refresh *r, struct group_draft *g, const json_t *cluster, const json_t *node)
+static void put_node(struct refresh *r, const json_t *cluster, const json_t *node)
 {
     static const struct label_path of_cluster[] = {
         { META "cluster_name", "clusterName" },
@@ -35,7 +32,7 @@ static void put_node(struct refresh *r, struct group_draft *g, const json_t *clu
     const json_t *broker = json_object_get(node, "brokerNodeInfo"), *info = broker ? broker : json_object_get(node, "controllerNodeInfo");
     const json_t *endpoints = json_object_get(info, "endpoints");
     for (size_t i = 0; i < json_array_size(endpoints); i++) {
-        struct label_draft *t = group_draft_target(g);
+        struct label_draft *t = refresh_target(r);
         label_put_paths(t, of_cluster, ARRAY_LEN(of_cluster), cluster);
         label_put_paths(t, of_node, ARRAY_LEN(of_node), node);
         label_put_object(t, META "cluster_tag_", json_object_get(cluster, "tags"));
@@ -51,33 +48,31 @@ static void put_node(struct refresh *r, struct group_draft *g, const json_t *clu
     }
 }
 
-static struct str with_arn(struct refresh *r, const char *before, struct str arn, const char *after)
-{
-    struct buf b = { 0 };
-    buf_c(&b, before);
-    http_path_escape(&b, arn);
-    buf_c(&b, after);
-    return arena_str_take(r->arena, &b);
-}
-
 static struct list_query query_of_clusters(struct refresh *r, struct str arn)
 {
-    static const struct list_form one = { .items = "clusterInfo", .ask = ask };
-    static const struct list_form all = { .items = "clusterInfoList", .next = "nextToken", .parameter = "nextToken", .ask = ask };
+    static const struct list_form one = { .items = "clusterInfo", .ask = aws_ask_get, .api = &api };
+    static const struct list_form all = {
+        .items = "clusterInfoList", .next = "nextToken", .parameter = "nextToken", .ask = aws_ask_get, .api = &api
+    };
     if (arn.n)
-        return (struct list_query){ .url = with_arn(r, "api/v2/clusters/", arn, ""), .form = &one };
+        return (struct list_query){ .url = arena_printf(r->arena, "api/v2/clusters/%s", refresh_segment(r, arn)),
+                                    .form = &one };
     return (struct list_query){ .url = STR("api/v2/clusters?clusterTypeFilter=PROVISIONED&maxResults=100"), .form = &all };
 }
 
 static struct list_query query_of_nodes(struct refresh *r, const json_t *of)
 {
-    static const struct list_form form = { .items = "nodeInfoList", .next = "nextToken", .parameter = "nextToken", .ask = ask };
-    return (struct list_query){ .url = with_arn(r, "v1/clusters/", js_str(of, "clusterArn"), "/nodes?maxResults=100"), .form = &form };
+    static const struct list_form form = {
+        .items = "nodeInfoList", .next = "nextToken", .parameter = "nextToken", .ask = aws_ask_get, .api = &api
+    };
+    const char *arn = refresh_segment(r, js_str(of, "clusterArn"));
+    return (struct list_query){ .url = arena_printf(r->arena, "v1/clusters/%s/nodes?maxResults=100", arn),
+                                .form = &form };
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    return aws_refresh_clusters(r, "kafka", query_of_clusters, query_of_nodes, put_node, err);
+    return aws_refresh_clusters(r, &(struct aws_clusters){ "kafka", query_of_clusters, query_of_nodes, put_node }, err);
 }
 
 const struct discovery_kind msk_kind = {

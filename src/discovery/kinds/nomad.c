@@ -30,19 +30,12 @@ static bool check(struct binding *b, void *config, struct err *err)
 static void ask(struct refresh *r, const char *path, struct str service)
 {
     const struct nomad_config *c = r->config;
-    struct str server = c->server;
     struct buf url = { 0 };
-    while (str_ends(server, STR("/")))
-        server.n--;
-    buf_printf(&url, "%.*s%s", STR_ARG(server), path);
-    http_path_escape(&url, service);
-    buf_c(&url, "?namespace=");
+    buf_printf(&url, "%.*s%s%s?namespace=", STR_ARG(url_without_slash(c->server)), path, refresh_segment(r, service));
     http_query_escape(&url, c->namespace);
-    buf_c(&url, "&region=");
-    http_query_escape(&url, c->region);
+    http_form_add(&url, "region", c->region);
     buf_c(&url, c->allow_stale ? "&stale=" : "");
-    refresh_get(r, buf_view(&url));
-    buf_deinit(&url);
+    refresh_get(r, arena_str_take(r->arena, &url));
 }
 
 /* One question for each service; false if there is none. */
@@ -73,14 +66,14 @@ static void put_instance(struct refresh *r, struct label_draft *t, const json_t 
     label_put(t, "__meta_nomad_tags", js_tags(r->arena, json_object_get(instance, "Tags"), c->tag_separator));
 }
 
-static enum refresh_next look(struct refresh *r, struct err *err)
+static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    struct group_draft g;
+    r->failures = &r->m->world->stats->nomad_failures;
     if (r->round == 0) {
         ask(r, "/v1/services", STR_EMPTY);
         return REFRESH_ASK;
     }
-    group_draft_init(&g, r->arena, STR("Nomad"));
+    r->targets.source = STR("Nomad");
     for (size_t i = 0; i < r->answers_count; i++) {
         const json_t *answer = refresh_array(r, i, err);
         if (!answer)
@@ -88,17 +81,9 @@ static enum refresh_next look(struct refresh *r, struct err *err)
         if (r->round == 1 && ask_services(r, answer))
             return REFRESH_ASK;
         for (size_t k = 0; r->round == 2 && k < json_array_size(answer); k++)
-            put_instance(r, group_draft_target(&g), json_array_get(answer, k));
+            put_instance(r, refresh_target(r), json_array_get(answer, k));
     }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
-}
-
-static enum refresh_next refresh(struct refresh *r, struct err *err)
-{
-    enum refresh_next next = look(r, err);
-    if (next == REFRESH_FAILED)
-        counter_add_shared(&r->m->world->stats->nomad_failures, 1);
-    return next;
+    return REFRESH_DONE;
 }
 
 const struct discovery_kind nomad_kind = {

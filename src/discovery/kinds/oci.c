@@ -3,6 +3,7 @@
 #include "crypto/rsa.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/lists.h"
+#include "model/gotime.h"
 #include "wire/base64.h"
 
 struct oci_config {
@@ -75,140 +76,107 @@ static void resolve(void *config, struct str folder, struct arena *a)
 
 #define KEY_BYTES_MAX 65536
 
-static struct str http_date(struct arena *a, int64_t unix_s)
+static struct str http_date(struct refresh *r)
 {
-    static const char days[] = "SunMonTueWedThuFriSat", months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    struct civil t;
-    civil_from_unix(unix_s, 0, 0, &t);
-    return arena_printf(a, "%.3s, %02d %.3s %04d %02d:%02d:%02d GMT", days + 3 * t.weekday, t.day, months + 3 * (t.month - 1), (int)t.year,
-                        t.hour, t.minute, t.second);
+    struct buf b = { 0 };
+    go_time_format(&b, STR("Mon, 02 Jan 2006 15:04:05 GMT"), &(struct go_time){ .t = r->m->wall });
+    return arena_str_take(r->arena, &b);
 }
 
 static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
     const struct oci_config *c = r->config;
-    struct buf target = { 0 }, key = { 0 }, signature = { 0 }, text = { 0 };
+    struct buf text = { 0 }, signature = { 0 };
     struct http_url url;
-    struct str whole = q->url, date = http_date(r->arena, r->m->wall.s);
+    struct str whole = refresh_url_with(r, q->url, "page", next), date = http_date(r), key;
     if (!str_eq(c->auth, STR("api_key")))
         return err_set(err, ERR_INVALID, "instance_principal is not supported, only api_key");
-    if (next.n) {
-        buf_printf(&target, "%.*s&page=", STR_ARG(whole));
-        http_query_escape(&target, next);
-        whole = arena_str(r->arena, buf_view(&target));
-        buf_reset(&target);
-    }
-    bool ok = http_url_parse(r->arena, whole, &url, err) && fs_read_file(r->m->world->fs, c->key_file, KEY_BYTES_MAX, &key, err);
-    if (ok) {
-        http_url_escaped_path(&target, &url);
-        buf_printf(&target, "%s%.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query));
-        ok = rsa_sign(buf_view(&key), RSA_SHA256,
-                      arena_printf(r->arena, "date: %.*s\n(request-target): get %.*s\nhost: %.*s", STR_ARG(date), STR_ARG(buf_view(&target)),
-                                   STR_ARG(url.host)),
-                      &signature, err);
-    }
-    if (ok) {
-        base64_encode(buf_view(&signature), BASE64_STD, &text);
-        struct ask *a = refresh_get(r, whole);
-        ask_header(a, "Date", date);
-        ask_header(a, "Authorization",
-                   arena_printf(r->arena, "Signature version=\"1\",headers=\"date (request-target) host\",keyId=\"%.*s/%.*s/%.*s\","
-                                          "algorithm=\"rsa-sha256\",signature=\"%.*s\"",
-                                STR_ARG(c->tenancy), STR_ARG(c->user), STR_ARG(c->fingerprint), STR_ARG(buf_view(&text))));
-    }
-    buf_deinit(&target);
-    buf_deinit(&key);
-    buf_deinit(&signature);
-    buf_deinit(&text);
-    return ok;
+    if (!http_url_parse(r->arena, whole, &url, err) ||
+        !world_read(r->m->world, r->arena, c->key_file, KEY_BYTES_MAX, &key, err))
+        return false;
+    buf_printf(&text, "date: %.*s\n(request-target): get ", STR_ARG(date));
+    http_url_escaped_path(&text, &url);
+    buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query), STR_ARG(url.host));
+    if (!rsa_sign(key, RSA_SHA256, arena_str_take(r->arena, &text), &signature, err))
+        return false;
+    struct buf value = { 0 };
+    buf_printf(&value, "Signature version=\"1\",headers=\"date (request-target) host\",keyId=\"%.*s/%.*s/%.*s\",",
+               STR_ARG(c->tenancy), STR_ARG(c->user), STR_ARG(c->fingerprint));
+    buf_c(&value, "algorithm=\"rsa-sha256\",signature=\"");
+    base64_encode(arena_str_take(r->arena, &signature), BASE64_STD, &value);
+    buf_byte(&value, '"');
+    struct ask *a = refresh_get(r, whole);
+    ask_header(a, "Date", date);
+    ask_header(a, "Authorization", arena_str_take(r->arena, &value));
+    return true;
 }
 
 /* ---- Compartments, their instances and attachments, the interfaces ---- */
 
 struct oci_look {
-    enum { COMPARTMENTS, CONTENTS, INTERFACES } state;
-    struct list_query *lists; /* of this state */
-    size_t lists_count;
-    const json_t *instances, *attachments; /* of all compartments */
+    json_t *instances, *attachments; /* of all compartments */
 };
 
+/* Alike; lists_all() tells them apart. */
 static const struct list_form pages = { .header = "opc-next-page", .ask = ask };
+static const struct list_form attachment_pages = { .header = "opc-next-page", .ask = ask };
 
-static void plan_compartments(struct refresh *r, struct oci_look *l)
+static void plan_compartments(struct refresh *r)
 {
     const struct oci_config *c = r->config;
-    l->lists = ARENA_NEW(r->arena, struct list_query);
-    l->lists_count = c->compartments.n == 0;
-    l->lists[0] = (struct list_query){
-        .url = arena_printf(r->arena, "https://identity.%.*s.oci.oraclecloud.com/20160918/compartments?compartmentId=%.*s"
-                                      "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
-                            STR_ARG(c->region), STR_ARG(c->tenancy)),
-        .form = &pages,
-    };
+    struct str url = arena_printf(r->arena,
+                                  "https://identity.%.*s.oci.oraclecloud.com/20160918/compartments?compartmentId=%.*s"
+                                  "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
+                                  STR_ARG(c->region), STR_ARG(c->tenancy));
+    if (c->compartments.n == 0)
+        lists_add(r, (struct list_query){ .url = url, .form = &pages });
 }
 
-static void add_contents(struct refresh *r, struct oci_look *l, struct str compartment)
+static void add_contents(struct refresh *r, struct str compartment)
 {
     const struct oci_config *c = r->config;
-    for (size_t i = 0; i < 2; i++)
-        l->lists[l->lists_count++] = (struct list_query){
-            .url = arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100", STR_ARG(c->region),
-                                i ? "vnicAttachments" : "instances", STR_ARG(compartment)),
-            .form = &pages,
-        };
+    for (size_t i = 0; i < 2; i++) {
+        struct str url =
+            arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
+                         STR_ARG(c->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
+        lists_add(r, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
+    }
 }
 
 /* The configured ones; otherwise the tenancy itself and every active one below. */
-static void plan_contents(struct refresh *r, struct oci_look *l)
+static void plan_contents(struct refresh *r)
 {
     const struct oci_config *c = r->config;
-    const json_t *found = l->lists_count ? lists_items(r, 0) : NULL;
-    l->lists = arena_alloc_array(r->arena, 2 * (c->compartments.n + json_array_size(found) + 1), sizeof *l->lists);
-    l->lists_count = 0;
+    const json_t *found = lists_all(r, &pages);
     for (size_t i = 0; i < c->compartments.n; i++)
-        add_contents(r, l, c->compartments.v[i]);
+        add_contents(r, c->compartments.v[i]);
     if (c->compartments.n == 0)
-        add_contents(r, l, c->tenancy);
+        add_contents(r, c->tenancy);
     for (size_t i = 0; i < json_array_size(found); i++)
         if (str_eq(js_str(json_array_get(found, i), "lifecycleState"), STR("ACTIVE")))
-            add_contents(r, l, js_str(json_array_get(found, i), "id"));
+            add_contents(r, js_str(json_array_get(found, i), "id"));
 }
 
-static void plan_interfaces(struct refresh *r, struct oci_look *l)
+static void plan_interfaces(struct refresh *r)
 {
     const struct oci_config *c = r->config;
-    json_t *instances = refresh_new_array(r), *attachments = refresh_new_array(r);
-    for (size_t i = 0; i < l->lists_count; i++)
-        json_array_extend(i % 2 ? attachments : instances, (json_t *)(uintptr_t)lists_items(r, i));
-    l->instances = instances;
-    l->attachments = attachments;
-    l->lists_count = 0;
-    l->lists = arena_alloc_array(r->arena, json_array_size(attachments) + 1, sizeof *l->lists);
-    for (size_t i = json_array_size(attachments); i-- > 0;)
-        if (!str_eq(js_str(json_array_get(attachments, i), "lifecycleState"), STR("ATTACHED")))
-            json_array_remove(attachments, i);
-    for (size_t i = 0; i < json_array_size(attachments); i++)
-        l->lists[l->lists_count++] = (struct list_query){
-            .url = arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s", STR_ARG(c->region),
-                                STR_ARG(js_str(json_array_get(attachments, i), "vnicId"))),
-            .form = &pages,
-            .may_be_missing = true,
-        };
+    struct oci_look *l = r->memory = ARENA_NEW(r->arena, struct oci_look);
+    const json_t *all = lists_all(r, &attachment_pages);
+    *l = (struct oci_look){ lists_all(r, &pages), refresh_own(r, json_array()) };
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        json_t *a = json_array_get(all, i);
+        if (!str_eq(js_str(a, "lifecycleState"), STR("ATTACHED")))
+            continue;
+        struct str url = arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
+                                      STR_ARG(c->region), STR_ARG(js_str(a, "vnicId")));
+        json_array_append(l->attachments, a);
+        lists_add(r, (struct list_query){ url, &pages, .may_be_missing = true });
+    }
 }
 
 /* ---- Labels ---- */
 
 #define META "__meta_oci_"
-
-/* The primary interfaces by their instances. */
-static void index_primary(struct refresh *r, const struct oci_look *l, struct map *m)
-{
-    for (size_t i = 0; i < json_array_size(l->attachments); i++) {
-        json_t *interface = json_array_get(lists_items(r, i), 0);
-        if (js_bool(interface, "isPrimary"))
-            map_put(m, js_str(json_array_get(l->attachments, i), "instanceId"), interface);
-    }
-}
 
 /* Sorted: the API has no order. */
 static struct str v6_addresses(struct arena *a, const json_t *all, struct str *first)
@@ -221,9 +189,8 @@ static struct str v6_addresses(struct arena *a, const json_t *all, struct str *f
     str_sort(v, n);
     for (size_t i = 0; i < n; i++)
         buf_printf(&b, "%s%.*s,", i ? "" : ",", STR_ARG(v[i]));
-    struct str text = arena_str_take(a, &b);
     *first = n ? v[0] : STR_EMPTY;
-    return text;
+    return arena_str_take(a, &b);
 }
 
 static void put_tags(struct refresh *r, struct label_draft *t, const json_t *instance)
@@ -236,7 +203,7 @@ static void put_tags(struct refresh *r, struct label_draft *t, const json_t *ins
             label_put_key(t, META "defined_tag_", arena_printf(r->arena, "%s_%s", space, key), js_scalar(r->arena, value));
 }
 
-static void put_instance(struct refresh *r, struct group_draft *g, const json_t *instance, const json_t *interface)
+static void put_instance(struct refresh *r, const json_t *instance, const json_t *interface)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "id" },
@@ -257,7 +224,7 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
     struct str inside = js_str(interface, "privateIp"), outside = js_str(interface, "publicIp");
     if (inside.n == 0 && outside.n == 0 && v6.n == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), instance);
     label_put_paths(t, of_interface, ARRAY_LEN(of_interface), interface);
     label_put(t, META "tenancy_id", c->tenancy);
@@ -268,26 +235,24 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    enum refresh_next next;
-    struct group_draft g;
-    struct oci_look *l = r->memory;
-    if (!l) {
-        l = r->memory = ARENA_NEW(r->arena, struct oci_look);
-        plan_compartments(r, l);
-    }
-    while ((next = lists_fetch(r, l->lists, l->lists_count, err)) == REFRESH_DONE && l->state != INTERFACES)
-        (l->state++ == COMPARTMENTS ? plan_contents : plan_interfaces)(r, l);
+    static lists_step *const steps[] = { plan_compartments, plan_contents, plan_interfaces, NULL };
+    enum refresh_next next = lists_walk(r, steps, err);
     if (next != REFRESH_DONE)
         return next;
-    struct map primary = { 0 };
-    index_primary(r, l, &primary);
-    group_draft_init(&g, r->arena, STR("OCI"));
+    const struct oci_look *l = r->memory;
+    struct map primary = { 0 }; /* interfaces by their instances */
+    for (size_t i = 0; i < json_array_size(l->attachments); i++) {
+        json_t *interface = json_array_get(lists_items(r, i), 0);
+        if (js_bool(interface, "isPrimary"))
+            map_put(&primary, js_str(json_array_get(l->attachments, i), "instanceId"), interface);
+    }
+    r->targets.source = STR("OCI");
     for (size_t i = 0; i < json_array_size(l->instances); i++) {
         const json_t *instance = json_array_get(l->instances, i);
-        put_instance(r, &g, instance, map_get(&primary, js_str(instance, "id")));
+        put_instance(r, instance, map_get(&primary, js_str(instance, "id")));
     }
     map_deinit(&primary);
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    return REFRESH_DONE;
 }
 
 const struct discovery_kind oci_kind = {

@@ -2,7 +2,6 @@
 #include "base/map.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/lists.h"
-#include "json/writer.h"
 
 struct openstack_config {
     struct kind_config common;
@@ -113,118 +112,70 @@ static bool check_account(const struct account *a, struct err *err)
     return true;
 }
 
-static void write_domain(struct json_writer *w, const struct account *a)
+/* `"id":"x"`, or else `"name":"y"`. */
+static const char *id_or_name(struct arena *arena, struct str id, struct str name)
 {
-    jw_key(w, STR("domain"));
-    jw_object(w);
-    jw_kv(w, a->domain_id.n ? STR("id") : STR("name"), a->domain_id.n ? a->domain_id : a->domain_name);
-    jw_object_end(w);
+    return arena_printf(arena, "\"%s\":%s", id.n ? "id" : "name", js_quote(arena, id.n ? id : name)).p;
 }
 
-static void write_user(struct json_writer *w, const struct account *a, struct str secret_name, struct str secret)
+static const char *domain_of(struct arena *arena, const struct account *a)
 {
-    jw_key(w, STR("user"));
-    jw_object(w);
-    jw_kv(w, a->userid.n ? STR("id") : STR("name"), a->userid.n ? a->userid : a->username);
-    if (!a->userid.n)
-        write_domain(w, a);
-    if (secret.n)
-        jw_kv(w, secret_name, secret);
-    jw_object_end(w);
+    return arena_printf(arena, "\"domain\":{%s}", id_or_name(arena, a->domain_id, a->domain_name)).p;
 }
 
-static void write_method(struct json_writer *w, const char *method, const struct account *a, struct str secret_name, struct str secret)
+/* The members that name a user or a project; a name means something within its domain only. */
+static const char *in_domain(struct arena *arena, const struct account *a, struct str id, struct str name)
 {
-    jw_key(w, str_c(method));
-    jw_object(w);
-    write_user(w, a, secret_name, secret);
-    jw_object_end(w);
+    const char *who = id_or_name(arena, id, name);
+    return id.n ? who : arena_printf(arena, "%s,%s", who, domain_of(arena, a)).p;
 }
 
-static void write_identity(struct json_writer *w, const struct account *a)
+static void write_identity(struct buf *b, struct arena *arena, const struct account *a)
 {
-    bool by_password = a->password.n || a->passcode.n;
-    jw_key(w, STR("identity"));
-    jw_object(w);
-    jw_key(w, STR("methods"));
-    jw_array(w);
-    if (a->password.n)
-        jw_str(w, STR("password"));
-    if (a->passcode.n)
-        jw_str(w, STR("totp"));
-    if (!by_password)
-        jw_str(w, STR("application_credential"));
-    jw_array_end(w);
-    if (a->password.n)
-        write_method(w, "password", a, STR("password"), a->password);
-    if (a->passcode.n)
-        write_method(w, "totp", a, STR("passcode"), a->passcode);
-    if (!by_password) {
-        jw_key(w, STR("application_credential"));
-        jw_object(w);
-        jw_kv(w, a->credential_id.n ? STR("id") : STR("name"), a->credential_id.n ? a->credential_id : a->credential_name);
-        jw_kv(w, STR("secret"), a->credential_secret);
-        if (!a->credential_id.n)
-            write_user(w, a, STR_EMPTY, STR_EMPTY);
-        jw_object_end(w);
+    const char *user = in_domain(arena, a, a->userid, a->username);
+    if (a->password.n || a->passcode.n) {
+        buf_printf(b, "\"methods\":[%s]",
+                   !a->passcode.n  ? "\"password\""
+                   : a->password.n ? "\"password\",\"totp\""
+                                   : "\"totp\"");
+        if (a->password.n)
+            buf_printf(b, ",\"password\":{\"user\":{%s,\"password\":%s}}", user, js_quote(arena, a->password));
+        if (a->passcode.n)
+            buf_printf(b, ",\"totp\":{\"user\":{%s,\"passcode\":%s}}", user, js_quote(arena, a->passcode));
+        return;
     }
-    jw_object_end(w);
+    buf_printf(b, "\"methods\":[\"application_credential\"],\"application_credential\":{%s,\"secret\":%s",
+               id_or_name(arena, a->credential_id, a->credential_name), js_quote(arena, a->credential_secret));
+    if (!a->credential_id.n)
+        buf_printf(b, ",\"user\":{%s}", user);
+    buf_byte(b, '}');
 }
 
 /* A project, else a domain, else whatever the user has by default. */
-static void write_scope(struct json_writer *w, const struct account *a)
+static void write_scope(struct buf *b, struct arena *arena, const struct account *a)
 {
-    bool project = a->project_id.n || a->project_name.n;
-    if (!a->system && !project && !a->domain_id.n && !a->domain_name.n)
-        return;
-    jw_key(w, STR("scope"));
-    jw_object(w);
-    if (a->system) {
-        jw_key(w, STR("system"));
-        jw_object(w);
-        jw_key(w, STR("all"));
-        jw_bool(w, true);
-        jw_object_end(w);
-    } else if (project) {
-        jw_key(w, STR("project"));
-        jw_object(w);
-        jw_kv(w, a->project_id.n ? STR("id") : STR("name"), a->project_id.n ? a->project_id : a->project_name);
-        if (!a->project_id.n)
-            write_domain(w, a);
-        jw_object_end(w);
-    } else
-        write_domain(w, a);
-    jw_object_end(w);
-}
-
-static struct str without_slash(struct str url)
-{
-    while (url.n && url.p[url.n - 1] == '/')
-        url.n--;
-    return url;
+    if (a->system)
+        buf_c(b, ",\"scope\":{\"system\":{\"all\":true}}");
+    else if (a->project_id.n || a->project_name.n)
+        buf_printf(b, ",\"scope\":{\"project\":{%s}}", in_domain(arena, a, a->project_id, a->project_name));
+    else if (a->domain_id.n || a->domain_name.n)
+        buf_printf(b, ",\"scope\":{%s}", domain_of(arena, a));
 }
 
 static bool ask_token(struct refresh *r, struct err *err)
 {
     const struct account a = find_account(r);
     struct buf body = { 0 };
-    struct json_writer w;
     if (!check_account(&a, err))
         return false;
-    struct str base = without_slash(a.url);
+    buf_c(&body, "{\"auth\":{\"identity\":{");
+    write_identity(&body, r->arena, &a);
+    buf_byte(&body, '}');
+    write_scope(&body, r->arena, &a);
+    buf_c(&body, "}}");
+    struct str base = url_without_slash(a.url);
     struct ask *q = refresh_getf(r, "%.*s%s/auth/tokens", STR_ARG(base), str_ends(base, STR("/v3")) ? "" : "/v3");
-    json_writer_init(&w, &body);
-    jw_object(&w);
-    jw_key(&w, STR("auth"));
-    jw_object(&w);
-    write_identity(&w, &a);
-    write_scope(&w, &a);
-    jw_object_end(&w);
-    jw_object_end(&w);
-    q->method = STR("POST");
-    q->body = arena_str(r->arena, buf_view(&body));
-    ask_header(q, "Content-Type", STR("application/json"));
-    buf_deinit(&body);
+    ask_post(q, "application/json", arena_str_take(r->arena, &body));
     return true;
 }
 
@@ -245,7 +196,7 @@ static struct str find_service(struct refresh *r, const json_t *catalog, const c
             const json_t *e = json_array_get(endpoints, k);
             if (str_eq(js_str(e, "interface"), c->availability) &&
                 (str_eq(js_str(e, "region"), c->region) || str_eq(js_str(e, "region_id"), c->region)))
-                return arena_printf(r->arena, "%.*s/", STR_ARG(without_slash(js_str(e, "url"))));
+                return arena_printf(r->arena, "%.*s/", STR_ARG(url_without_slash(js_str(e, "url"))));
         }
     }
     return STR_EMPTY;
@@ -280,26 +231,26 @@ static bool has(struct str url, const char *service, struct err *err)
 
 #define META "__meta_openstack_"
 
-static enum refresh_next look_for_hypervisors(struct refresh *r, struct group_draft *g, struct err *err)
+static void put_hypervisor(struct refresh *r, const json_t *h)
 {
     static const struct label_path paths[] = {
         { META "hypervisor_id", "id" },          { META "hypervisor_hostname", "hypervisor_hostname" },
         { META "hypervisor_host_ip", "host_ip" }, { META "hypervisor_status", "status" },
         { META "hypervisor_state", "state" },    { META "hypervisor_type", "hypervisor_type" },
     };
+    struct label_draft *t = refresh_target(r);
+    label_put_paths(t, paths, ARRAY_LEN(paths), h);
+    label_put_address(t, js_str(h, "host_ip"), r->m->config->port);
+}
+
+static enum refresh_next look_for_hypervisors(struct refresh *r, struct err *err)
+{
     static const struct list_form form = { .items = "hypervisors", .next = "hypervisors_links", .rel = "next" };
     const struct services *s = r->memory;
     if (!has(s->compute, "compute", err))
         return REFRESH_FAILED;
     const struct list_query list = { .url = arena_printf(r->arena, "%.*sos-hypervisors/detail", STR_ARG(s->compute)), .form = &form };
-    enum refresh_next next = lists_fetch(r, &list, 1, err);
-    for (size_t i = 0; next == REFRESH_DONE && i < json_array_size(lists_items(r, 0)); i++) {
-        const json_t *h = json_array_get(lists_items(r, 0), i);
-        struct label_draft *t = group_draft_target(g);
-        label_put_paths(t, paths, ARRAY_LEN(paths), h);
-        label_put_address(t, js_str(h, "host_ip"), r->m->config->port);
-    }
-    return next;
+    return lists_each(r, &list, 1, put_hypervisor, err);
 }
 
 static const struct list_form floating_ips = { .items = "floatingips", .next = "floatingips_links", .rel = "next" };
@@ -307,21 +258,18 @@ static const struct list_form floating_ips = { .items = "floatingips", .next = "
 /* Floating addresses by "device address" and by themselves; the values are the floating addresses' JSON. */
 static void index_floating(struct refresh *r, struct map *m, const json_t *ports, const json_t *all)
 {
-    struct map devices = { 0 }; /* port -> itself */
-    for (size_t i = 0; i < json_array_size(ports); i++)
-        map_put(&devices, js_str(json_array_get(ports, i), "id"), json_array_get(ports, i));
+    const json_t *devices = refresh_index(r, ports, "id");
     for (size_t i = 0; i < json_array_size(all); i++) {
         json_t *ip = json_array_get(all, i);
-        const json_t *port = map_get(&devices, js_str(ip, "port_id"));
+        const json_t *port = js_get(devices, js_str(ip, "port_id"));
         if (!port || js_str(ip, "fixed_ip_address").n == 0)
             continue;
         map_put(m, arena_printf(r->arena, "%.*s %.*s", STR_ARG(js_str(port, "device_id")), STR_ARG(js_str(ip, "fixed_ip_address"))), ip);
         map_put(m, js_str(ip, "floating_ip_address"), ip);
     }
-    map_deinit(&devices);
 }
 
-static void put_server(struct refresh *r, struct group_draft *g, const struct map *floating, const json_t *s)
+static void put_server(struct refresh *r, const struct map *floating, const json_t *s)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "id" },      { META "instance_status", "status" }, { META "instance_name", "name" },
@@ -337,7 +285,7 @@ static void put_server(struct refresh *r, struct group_draft *g, const struct ma
             struct str address = js_str(json_array_get(addresses, i), "addr");
             if (address.n == 0 || map_get(floating, address))
                 continue;
-            struct label_draft *t = group_draft_target(g);
+            struct label_draft *t = refresh_target(r);
             label_put_paths(t, paths, ARRAY_LEN(paths), s);
             label_put(t, META "instance_flavor", flavor);
             label_put_object(t, META "tag_", json_object_get(s, "metadata"));
@@ -349,7 +297,7 @@ static void put_server(struct refresh *r, struct group_draft *g, const struct ma
         }
 }
 
-static enum refresh_next look_for_instances(struct refresh *r, struct group_draft *g, struct err *err)
+static enum refresh_next look_for_instances(struct refresh *r, struct err *err)
 {
     static const struct list_form servers = { .items = "servers", .next = "servers_links", .rel = "next" };
     static const struct list_form ports = { .items = "ports", .next = "ports_links", .rel = "next" };
@@ -368,7 +316,7 @@ static enum refresh_next look_for_instances(struct refresh *r, struct group_draf
     struct map floating = { 0 };
     index_floating(r, &floating, lists_items(r, 1), lists_items(r, 2));
     for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_server(r, g, &floating, json_array_get(lists_items(r, 0), i));
+        put_server(r, &floating, json_array_get(lists_items(r, 0), i));
     map_deinit(&floating);
     return next;
 }
@@ -384,7 +332,7 @@ static void index_listeners(struct map *m, const json_t *listeners)
     }
 }
 
-static void put_balancer(struct refresh *r, struct group_draft *g, const json_t *listener, const json_t *floating, const json_t *b)
+static void put_balancer(struct refresh *r, const json_t *listener, const json_t *floating, const json_t *b)
 {
     static const struct label_path paths[] = {
         { META "loadbalancer_id", "id" },
@@ -396,7 +344,7 @@ static void put_balancer(struct refresh *r, struct group_draft *g, const json_t 
         { META "loadbalancer_provider", "provider" },
         { META "project_id", "project_id" },
     };
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     struct str tags = js_tags(r->arena, json_object_get(b, "tags"), STR(","));
     label_put_paths(t, paths, ARRAY_LEN(paths), b);
     label_put_address(t, js_str(b, "vip_address"), js_i64(listener, "protocol_port"));
@@ -405,7 +353,7 @@ static void put_balancer(struct refresh *r, struct group_draft *g, const json_t 
         label_put(t, META "loadbalancer_tags", str_sub(tags, 1, tags.n - 2));
 }
 
-static enum refresh_next look_for_balancers(struct refresh *r, struct group_draft *g, struct err *err)
+static enum refresh_next look_for_balancers(struct refresh *r, struct err *err)
 {
     static const struct list_form balancers = { .items = "loadbalancers", .next = "loadbalancers_links", .rel = "next" };
     static const struct list_form listeners = { .items = "listeners", .next = "listeners_links", .rel = "next" };
@@ -420,36 +368,29 @@ static enum refresh_next look_for_balancers(struct refresh *r, struct group_draf
     enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
-    struct map by_balancer = { 0 }, by_port = { 0 };
+    struct map by_balancer = { 0 };
     index_listeners(&by_balancer, lists_items(r, 1));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 2)); i++)
-        map_put(&by_port, js_str(json_array_get(lists_items(r, 2), i), "port_id"), json_array_get(lists_items(r, 2), i));
+    const json_t *by_port = refresh_index(r, lists_items(r, 2), "port_id");
     for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++) {
         const json_t *b = json_array_get(lists_items(r, 0), i), *listener = map_get(&by_balancer, js_str(b, "id"));
-        struct str port = js_str(b, "vip_port_id");
         if (listener)
-            put_balancer(r, g, listener, port.n ? map_get(&by_port, port) : NULL, b);
+            put_balancer(r, listener, js_get(by_port, js_str(b, "vip_port_id")), b);
     }
     map_deinit(&by_balancer);
-    map_deinit(&by_port);
     return next;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct openstack_config *c = r->config;
-    struct group_draft g;
     if (r->round == 0)
         return ask_token(r, err) ? REFRESH_ASK : REFRESH_FAILED;
     if (r->round == 1 && !take_token(r, err))
         return REFRESH_FAILED;
-    group_draft_init(&g, r->arena, arena_printf(r->arena, "OS_%.*s", STR_ARG(c->region)));
-    enum refresh_next next = str_eq(c->role, STR("hypervisor")) ? look_for_hypervisors(r, &g, err)
-                             : str_eq(c->role, STR("instance")) ? look_for_instances(r, &g, err)
-                                                                : look_for_balancers(r, &g, err);
-    if (next != REFRESH_DONE)
-        return next;
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    r->targets.source = arena_printf(r->arena, "OS_%.*s", STR_ARG(c->region));
+    if (str_eq(c->role, STR("hypervisor")))
+        return look_for_hypervisors(r, err);
+    return str_eq(c->role, STR("instance")) ? look_for_instances(r, err) : look_for_balancers(r, err);
 }
 
 const struct discovery_kind openstack_kind = {

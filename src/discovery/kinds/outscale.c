@@ -1,8 +1,6 @@
 /* outscale_sd: virtual machines of Outscale. */
+#include "discovery/kinds/aws_api.h"
 #include "discovery/kinds/rows.h"
-#include "discovery/lists.h"
-#include "http/auth.h"
-#include "json/writer.h"
 
 struct outscale_config {
     struct kind_config common;
@@ -49,36 +47,25 @@ static void resolve(void *config, struct str folder, struct arena *a)
 static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
 {
     const struct outscale_config *c = r->config;
-    struct buf secret = { 0 }, body = { 0 };
-    struct json_writer w;
-    struct http_url url;
-    struct http_header headers[1 + SIGV4_HEADERS_MAX] = { { STR("Content-Type"), STR("application/json") } };
-    if (c->secret_key_file.n && !fs_read_file(r->m->world->fs, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
-        return err_wrap(err, "unable to read outscale secret key file %.*s", STR_ARG(c->secret_key_file));
-    json_writer_init(&w, &body);
-    jw_object(&w);
-    if (next.n)
-        jw_kv(&w, STR("NextPageToken"), next);
-    jw_object_end(&w);
-    struct ask *a = refresh_get(r, q->url);
-    a->method = STR("POST");
-    a->body = arena_str(r->arena, buf_view(&body));
-    const struct sigv4_credentials credentials = {
-        .access_key = c->access_key, .secret_key = c->secret_key_file.n ? str_trim(buf_view(&secret)) : c->secret_key };
-    bool ok = http_url_parse(r->arena, q->url, &url, err);
-    if (ok) {
-        const struct sigv4_request signed_one = { .method = a->method, .url = &url, .headers = headers, .headers_count = 1,
-                                                  .body = a->body, .region = c->region, .service = STR("oapi"), .now = r->m->wall };
-        size_t n = 1 + sigv4_sign(r->arena, &signed_one, &credentials, headers + 1);
-        for (size_t i = 0; i < n; i++)
-            ask_header(a, headers[i].name.p, headers[i].value);
+    struct sigv4_credentials credentials = { .access_key = c->access_key, .secret_key = c->secret_key };
+    struct aws_request request = { .method = STR("POST"), .url = q->url, .body = STR("{}") };
+    if (c->secret_key_file.n) {
+        if (!world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &credentials.secret_key, err))
+            return err_wrap(err, "unable to read outscale secret key file %.*s", STR_ARG(c->secret_key_file));
+        credentials.secret_key = str_trim(credentials.secret_key);
     }
-    buf_deinit(&secret);
-    buf_deinit(&body);
-    return ok;
+    if (next.n)
+        request.body = arena_printf(r->arena, "{\"NextPageToken\":%s}", js_quote(r->arena, next));
+    request.headers[request.headers_count++] = (struct http_header){ STR("Content-Type"), STR("application/json") };
+    request.http = &c->common.http;
+    const struct aws_world world = { .arena = r->arena, .now = r->m->wall };
+    if (!aws_sign(&world, &credentials, c->region, "oapi", &request, err))
+        return false;
+    aws_perform(r, &request);
+    return true;
 }
 
-static void put_machine(struct refresh *r, struct group_draft *g, const json_t *vm)
+static void put_machine(struct refresh *r, const json_t *vm)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "VmId" },      { META "state", "State" },        { META "subregion", "Placement.SubregionName" },
@@ -89,7 +76,7 @@ static void put_machine(struct refresh *r, struct group_draft *g, const json_t *
     struct str inside = js_str(vm, "PrivateIp"), outside = js_str(vm, "PublicIp");
     if (inside.n == 0 && outside.n == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), vm);
     label_put(t, META "region", c->region);
     for (size_t i = 0; i < json_array_size(tags); i++)
@@ -103,14 +90,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     static const struct list_form form = { .items = "Vms", .next = "NextPageToken", .ask = ask };
     const struct outscale_config *c = r->config;
     const struct list_query list = { .url = arena_printf(r->arena, "%.*s/ReadVms", STR_ARG(c->endpoint)), .form = &form };
-    struct group_draft g;
-    enum refresh_next next = lists_fetch(r, &list, 1, err);
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, c->region);
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_machine(r, &g, json_array_get(lists_items(r, 0), i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    r->targets.source = c->region;
+    return lists_each(r, &list, 1, put_machine, err);
 }
 
 const struct discovery_kind outscale_kind = {

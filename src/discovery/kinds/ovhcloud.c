@@ -3,6 +3,7 @@
 #include "crypto/hash.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/lists.h"
+#include "wire/base64.h"
 
 struct ovhcloud_config {
     struct kind_config common;
@@ -38,9 +39,8 @@ static bool check(struct binding *b, void *config, struct err *err)
 /* ---- Signed requests ---- */
 
 struct ovhcloud_look {
-    struct str base;
     int64_t ahead_s; /* of OVH's clock before ours; signatures hold a time */
-    const json_t *names;
+    size_t servers;
 };
 
 static struct str base_url(const struct ovhcloud_config *c)
@@ -74,14 +74,12 @@ static bool ask(struct refresh *r, const struct list_query *q, struct str next, 
     hash_sha1(arena_printf(r->arena, "%.*s+%.*s+GET+%.*s++%.*s", STR_ARG(c->application_secret), STR_ARG(c->consumer_key), STR_ARG(q->url),
                            STR_ARG(time)), digest);
     buf_c(&signature, "$1$");
-    for (size_t i = 0; i < sizeof digest; i++)
-        buf_printf(&signature, "%02x", digest[i]);
+    hex_encode(str_of((const char *)digest, sizeof digest), &signature);
     struct ask *a = refresh_get(r, q->url);
     ask_header(a, "X-Ovh-Application", c->application_key);
     ask_header(a, "X-Ovh-Timestamp", time);
     ask_header(a, "X-Ovh-Consumer", c->consumer_key);
-    ask_header(a, "X-Ovh-Signature", buf_view(&signature));
-    buf_deinit(&signature);
+    ask_header(a, "X-Ovh-Signature", arena_str_take(r->arena, &signature));
     return true;
 }
 
@@ -134,7 +132,7 @@ static void find_addresses(const json_t *ips, struct str *v4, struct str *v6)
     }
 }
 
-static void put_server(struct refresh *r, struct group_draft *g, const json_t *server, const json_t *ips)
+static void put_server(struct refresh *r, const json_t *server, const json_t *ips)
 {
     const struct ovhcloud_config *c = r->config;
     bool vps = str_eq(c->service, STR("vps"));
@@ -142,7 +140,7 @@ static void put_server(struct refresh *r, struct group_draft *g, const json_t *s
     find_addresses(ips, &v4, &v6);
     if (!server || (v4.n == 0 && v6.n == 0))
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put(t, "__address__", v4.n ? v4 : v6); /* without a port, as upstream */
     label_put(t, "instance", js_str(server, "name"));
     label_put(t, vps ? VPS "ipv4" : DEDICATED "ipv4", v4);
@@ -156,51 +154,54 @@ static void put_server(struct refresh *r, struct group_draft *g, const json_t *s
     label_putf(t, VPS "datacenter", "[%.*s]", STR_ARG(str_trim(datacenters)));
 }
 
-/* OVH's clock, then the names, then each server and its addresses. */
+/* ---- OVH's clock, then the names, then each server and its addresses ---- */
+
+static const struct list_form signed_form = { .ask = ask };
+
+static struct str servers_url(struct refresh *r)
+{
+    const struct ovhcloud_config *c = r->config;
+    return arena_printf(r->arena, "%.*s/%s", STR_ARG(base_url(c)),
+                        str_eq(c->service, STR("vps")) ? "vps" : "dedicated/server");
+}
+
+static void plan_names(struct refresh *r)
+{
+    struct ovhcloud_look *l = r->memory = ARENA_NEW(r->arena, struct ovhcloud_look);
+    struct str text;
+    int64_t now;
+    if (refresh_body(r, 0, &text, &r->err) && num_parse_i64(str_trim(text), 10, &now))
+        l->ahead_s = now - r->m->wall.s;
+    lists_add(r, (struct list_query){ .url = servers_url(r), .form = &signed_form });
+}
+
+static void plan_servers(struct refresh *r)
+{
+    struct ovhcloud_look *l = r->memory;
+    l->servers = json_array_size(lists_items(r, 0));
+    for (size_t i = 0; i < 2 * l->servers; i++) {
+        struct buf url = { 0 };
+        buf_printf(&url, "%.*s/", STR_ARG(servers_url(r)));
+        http_query_escape(&url, js_text(json_array_get(lists_items(r, 0), i / 2)));
+        buf_c(&url, i % 2 ? "/ips" : "");
+        lists_add(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form, .may_be_missing = true });
+    }
+}
+
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    static const struct list_form names = { .ask = ask };
+    static lists_step *const steps[] = { plan_names, plan_servers, NULL };
     const struct ovhcloud_config *c = r->config;
-    struct ovhcloud_look *l = r->memory;
-    if (!l) {
-        l = r->memory = ARENA_NEW(r->arena, struct ovhcloud_look);
-        l->base = base_url(c);
-        refresh_getf(r, "%.*s/auth/time", STR_ARG(l->base));
+    if (r->round == 0) {
+        r->targets.source = arena_printf(r->arena, "ovhcloud_%.*s", STR_ARG(c->service));
+        refresh_getf(r, "%.*s/auth/time", STR_ARG(base_url(c)));
         return REFRESH_ASK;
     }
-    if (r->round == 1) {
-        struct str text;
-        int64_t now;
-        if (!refresh_body(r, 0, &text, err))
-            return REFRESH_FAILED;
-        if (num_parse_i64(str_trim(text), 10, &now))
-            l->ahead_s = now - r->m->wall.s;
-    }
-    struct str path = arena_printf(r->arena, "%.*s/%s", STR_ARG(l->base), str_eq(c->service, STR("vps")) ? "vps" : "dedicated/server");
-    if (!l->names) {
-        const struct list_query list = { .url = path, .form = &names };
-        enum refresh_next next = lists_fetch(r, &list, 1, err);
-        if (next != REFRESH_DONE)
-            return next;
-        l->names = lists_items(r, 0);
-    }
-    size_t n = json_array_size(l->names);
-    struct list_query *lists = arena_alloc_array(r->arena, 2 * n + 1, sizeof *lists);
-    for (size_t i = 0; i < 2 * n; i++) {
-        struct buf url = { 0 };
-        buf_printf(&url, "%.*s/", STR_ARG(path));
-        http_query_escape(&url, js_text(json_array_get(l->names, i / 2)));
-        buf_c(&url, i % 2 ? "/ips" : "");
-        lists[i] = (struct list_query){ .url = arena_str_take(r->arena, &url), .form = &names, .may_be_missing = true };
-    }
-    enum refresh_next next = lists_fetch(r, lists, 2 * n, err);
-    struct group_draft g;
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, arena_printf(r->arena, "ovhcloud_%.*s", STR_ARG(c->service)));
-    for (size_t i = 0; i < n; i++)
-        put_server(r, &g, json_array_get(lists_items(r, 2 * i), 0), lists_items(r, 2 * i + 1));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    enum refresh_next next = lists_walk(r, steps, err);
+    const struct ovhcloud_look *l = r->memory;
+    for (size_t i = 0; next == REFRESH_DONE && i < l->servers; i++)
+        put_server(r, json_array_get(lists_items(r, 2 * i), 0), lists_items(r, 2 * i + 1));
+    return next;
 }
 
 const struct discovery_kind ovhcloud_kind = {

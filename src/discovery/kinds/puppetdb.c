@@ -1,7 +1,6 @@
 /* puppetdb_sd: the resources that a query to PuppetDB finds. */
 #include "discovery/kinds/rows.h"
 #include "discovery/refresh.h"
-#include "json/writer.h"
 
 struct puppetdb_config {
     struct kind_config common;
@@ -73,39 +72,21 @@ static void put_resource(struct refresh *r, struct label_draft *t, const json_t 
         put_parameters(t, STR_EMPTY, json_object_get(resource, "parameters"), 0);
 }
 
-static void ask(struct refresh *r)
-{
-    const struct puppetdb_config *c = r->config;
-    struct str url = c->url;
-    struct buf body = { 0 };
-    struct json_writer w;
-    while (str_ends(url, STR("/")))
-        url.n--;
-    struct ask *a = refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url));
-    json_writer_init(&w, &body);
-    jw_object(&w);
-    jw_kv(&w, STR("query"), c->query);
-    jw_object_end(&w);
-    a->method = STR("POST");
-    a->body = arena_str_take(&a->arena, &body);
-    ask_header(a, "Accept", STR("application/json"));
-    ask_header(a, "Content-Type", STR("application/json"));
-}
-
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
+    const struct puppetdb_config *c = r->config;
     if (r->round == 0) {
-        ask(r);
+        struct ask *a = refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url_without_slash(c->url)));
+        ask_header(a, "Accept", STR("application/json"));
+        ask_post(a, "application/json", arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
         return REFRESH_ASK;
     }
     const json_t *resources = refresh_array(r, 0, err);
     if (!resources || !answer_check_is_json(&r->answers[0]->answer, err))
         return REFRESH_FAILED;
-    struct group_draft g;
-    group_draft_init(&g, r->arena, STR("puppetdb"));
     for (size_t i = 0; i < json_array_size(resources); i++)
-        put_resource(r, group_draft_target(&g), json_array_get(resources, i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+        put_resource(r, refresh_target(r), json_array_get(resources, i));
+    return REFRESH_DONE;
 }
 
 const struct discovery_kind puppetdb_kind = {

@@ -38,24 +38,23 @@ static const char of_instance[] =
     "StorageThroughput StorageType StorageVolumeStatus TdeCredentialArn Timezone UpgradeRolloutOrder "
     "DBSubnetGroup.DBSubnetGroupName=subnet_group DBSystemId DatabaseInsightsMode";
 
-static bool ask(struct refresh *r, const struct list_query *q, struct str next, struct err *err)
-{
-    return aws_ask_form(r, q, next, "rds", "2014-10-31", err);
-}
+static const struct aws_api api = { "rds", "2014-10-31" };
 
 static const struct list_form clusters_form = {
     .items = "DescribeDBClustersResult.DBClusters.DBCluster",
     .next = "DescribeDBClustersResult.Marker",
     .parameter = "Marker",
     .xml = true,
-    .ask = ask,
+    .ask = aws_ask_form,
+    .api = &api,
 };
 static const struct list_form instances_form = {
     .items = "DescribeDBInstancesResult.DBInstances.DBInstance",
     .next = "DescribeDBInstancesResult.Marker",
     .parameter = "Marker",
     .xml = true,
-    .ask = ask,
+    .ask = aws_ask_form,
+    .api = &api,
 };
 
 static struct list_query query_of_clusters(struct refresh *r, struct str name)
@@ -64,34 +63,23 @@ static struct list_query query_of_clusters(struct refresh *r, struct str name)
     http_form_add(&body, "MaxRecords", STR("100"));
     if (name.n)
         http_form_add(&body, "DBClusterIdentifier", name);
-    struct list_query q = { .url = STR("DescribeDBClusters"), .form = &clusters_form, .body = arena_str_take(r->arena, &body) };
-    return q;
+    return (struct list_query){ STR("DescribeDBClusters"), &clusters_form, .body = arena_str_take(r->arena, &body) };
 }
 
 static struct list_query query_of_instances(struct refresh *r, const json_t *of)
 {
-    const struct aws_config *c = r->config;
     struct buf body = { 0 };
-    char name[64];
     http_form_add(&body, "MaxRecords", STR("100"));
     http_form_add(&body, "Filters.Filter.1.Name", STR("db-cluster-id"));
     http_form_add(&body, "Filters.Filter.1.Values.Value.1", js_str(of, "DBClusterArn"));
-    for (size_t i = 0; i < c->filters_count; i++) {
-        snprintf(name, sizeof name, "Filters.Filter.%zu.Name", i + 2);
-        http_form_add(&body, name, c->filters[i].name);
-        for (size_t k = 0; k < c->filters[i].values.n; k++) {
-            snprintf(name, sizeof name, "Filters.Filter.%zu.Values.Value.%zu", i + 2, k + 1);
-            http_form_add(&body, name, c->filters[i].values.v[k]);
-        }
-    }
-    struct list_query q = { .url = STR("DescribeDBInstances"), .form = &instances_form, .body = arena_str_take(r->arena, &body) };
-    return q;
+    aws_form_filters(r, &body, "Filters.Filter", 2, "Values.Value");
+    return (struct list_query){ STR("DescribeDBInstances"), &instances_form, .body = arena_str_take(r->arena, &body) };
 }
 
-static void put_instance(struct refresh *r, struct group_draft *g, const json_t *cluster, const json_t *i)
+static void put_instance(struct refresh *r, const json_t *cluster, const json_t *i)
 {
     const json_t *members = js_at(cluster, "DBClusterMembers.DBClusterMember");
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     struct str address = js_text(js_at(i, "Endpoint.Address"));
     aws_put_members(t, META "cluster_", of_cluster, cluster);
     aws_put_tags(t, META "cluster_tag_", js_at(cluster, "TagList.Tag"));
@@ -106,7 +94,8 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
-    return aws_refresh_clusters(r, "rds", query_of_clusters, query_of_instances, put_instance, err);
+    static const struct aws_clusters rds = { "rds", query_of_clusters, query_of_instances, put_instance };
+    return aws_refresh_clusters(r, &rds, err);
 }
 
 const struct discovery_kind rds_kind = {

@@ -65,11 +65,10 @@ static void resolve(void *config, struct str folder, struct arena *a)
 static bool sign_in(struct refresh *r, struct err *err)
 {
     const struct scaleway_config *c = r->config;
-    struct buf secret = { 0 };
-    if (c->secret_key_file.n && !fs_read_file(r->m->world->fs, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
+    struct str secret;
+    if (c->secret_key_file.n && !world_read(r->m->world, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
         return err_wrap(err, "unable to read secret key file %.*s", STR_ARG(c->secret_key_file));
-    lists_header(r, "X-Auth-Token", arena_str(r->arena, c->secret_key_file.n ? str_trim(buf_view(&secret)) : c->secret_key));
-    buf_deinit(&secret);
+    lists_header(r, "X-Auth-Token", c->secret_key_file.n ? str_trim(secret) : c->secret_key);
     return true;
 }
 
@@ -90,20 +89,14 @@ static void put_parameter(struct buf *url, const char *name, struct str value)
 static struct str servers_url(struct refresh *r, bool baremetal)
 {
     const struct scaleway_config *c = r->config;
-    struct buf url = { 0 }, tags = { 0 };
+    struct buf url = { 0 };
     buf_printf(&url, "%.*s/%s/v1/zones/%.*s/servers", STR_ARG(c->api_url), baremetal ? "baremetal" : "instance", STR_ARG(c->zone));
     if (c->name_filter.n)
         put_parameter(&url, "name", c->name_filter);
-    for (size_t i = 0; i < c->tags_filter.n; i++) {
-        buf_printf(&tags, "%s%.*s", i ? "," : "", STR_ARG(c->tags_filter.v[i]));
-        if (baremetal)
-            put_parameter(&url, "tags", c->tags_filter.v[i]);
-    }
-    if (tags.n && !baremetal)
-        put_parameter(&url, "tags", buf_view(&tags));
+    for (size_t i = 0; baremetal && i < c->tags_filter.n; i++)
+        put_parameter(&url, "tags", c->tags_filter.v[i]);
     struct str text = arena_str_take(r->arena, &url);
-    buf_deinit(&tags);
-    return text;
+    return baremetal ? text : refresh_url_with(r, text, "tags", refresh_commas(r, c->tags_filter));
 }
 
 static const struct list_form servers_form = { .items = "servers", .count = "total_count", .parameter = "page" };
@@ -116,10 +109,18 @@ static bool has_own_address(const json_t *server)
            json_is_object(json_object_get(server, "ipv6"));
 }
 
-/* The URL that lists addresses of private interfaces, for servers that have no other; empty if there are none. */
-static struct str addresses_url(struct refresh *r, const json_t *servers)
+static const struct list_form addresses_form = { .items = "ips", .count = "total_count", .parameter = "page" };
+
+static void plan_servers(struct refresh *r)
+{
+    lists_add(r, (struct list_query){ .url = servers_url(r, false), .form = &servers_form });
+}
+
+/* The addresses of private interfaces, for servers that have no other. */
+static void plan_addresses(struct refresh *r)
 {
     const struct scaleway_config *c = r->config;
+    const json_t *servers = r->memory = lists_all(r, &servers_form);
     struct buf url = { 0 };
     buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(c->api_url), STR_ARG(region_of(c->zone)));
     size_t before = url.n;
@@ -128,12 +129,11 @@ static struct str addresses_url(struct refresh *r, const json_t *servers)
         for (size_t k = 0; !has_own_address(s) && k < json_array_size(interfaces); k++)
             put_parameter(&url, "resource_ids", js_str(json_array_get(interfaces, k), "id"));
     }
-    bool any = url.n > before;
-    if (any)
+    if (url.n > before) {
         put_parameter(&url, "resource_types", STR("instance_private_nic"));
-    struct str text = any ? arena_str(r->arena, buf_view(&url)) : STR_EMPTY;
+        lists_add(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)), .form = &addresses_form });
+    }
     buf_deinit(&url);
-    return text;
 }
 
 /* "10.0.0.7" of the interface, which the list has as "10.0.0.7/32". */
@@ -157,11 +157,10 @@ static void put_addresses(struct label_draft *t, const char *label, const json_t
     for (size_t i = 0; i < json_array_size(all); i++)
         if (str_eq(js_str(json_array_get(all, i), "family"), family))
             buf_printf(&b, "%s%.*s,", b.n ? "" : ",", STR_ARG(js_str(json_array_get(all, i), "address")));
-    label_putf(t, label, "%.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
+    label_put(t, label, arena_str_take(t->group->arena, &b));
 }
 
-static void put_instance(struct refresh *r, struct group_draft *g, const json_t *s, const json_t *addresses)
+static void put_instance(struct refresh *r, const json_t *s, const json_t *addresses)
 {
     static const struct label_path paths[] = {
         { INSTANCE "boot_type", "boot_type" },
@@ -190,7 +189,7 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
     struct str address = inside.n ? inside : outside.n ? outside : v6;
     if (address.n == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put(t, INSTANCE "region", region_of(js_str(s, "zone")));
     label_put(t, INSTANCE "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
@@ -202,48 +201,30 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
     label_put_address(t, address, r->m->config->port);
 }
 
-static enum refresh_next look_for_instances(struct refresh *r, struct group_draft *g, struct err *err)
+static void put_instances(struct refresh *r)
 {
-    static const struct list_form addresses = { .items = "ips", .count = "total_count", .parameter = "page" };
-    const json_t *servers = r->memory;
-    if (!servers) {
-        const struct list_query list = { .url = servers_url(r, false), .form = &servers_form };
-        enum refresh_next next = lists_fetch(r, &list, 1, err);
-        if (next != REFRESH_DONE)
-            return next;
-        servers = lists_items(r, 0);
-        r->memory = (void *)(uintptr_t)servers;
-    }
-    const struct list_query list = { .url = addresses_url(r, servers), .form = &addresses };
-    enum refresh_next next = lists_fetch(r, &list, list.url.n != 0, err);
-    for (size_t i = 0; next == REFRESH_DONE && i < json_array_size(servers); i++)
-        put_instance(r, g, json_array_get(servers, i), list.url.n ? lists_items(r, 0) : NULL);
-    return next;
+    const json_t *servers = r->memory, *addresses = lists_all(r, &addresses_form);
+    for (size_t i = 0; i < json_array_size(servers); i++)
+        put_instance(r, json_array_get(servers, i), addresses);
 }
 
 /* ---- Bare metal ---- */
 
-static void index_by_id(struct map *m, const json_t *all)
-{
-    for (size_t i = 0; i < json_array_size(all); i++)
-        map_put(m, js_str(json_array_get(all, i), "id"), json_array_get(all, i));
-}
-
-static void put_machine(struct refresh *r, struct group_draft *g, const struct map *offers, const struct map *systems, const json_t *s)
+static void put_machine(struct refresh *r, const json_t *offers, const json_t *systems, const json_t *s)
 {
     static const struct label_path paths[] = {
         { BAREMETAL "id", "id" },         { BAREMETAL "name", "name" },             { BAREMETAL "zone", "zone" },
         { BAREMETAL "status", "status" }, { BAREMETAL "project_id", "project_id" },
     };
-    const json_t *system = map_get(systems, js_text(js_at(s, "install.os_id"))), *ips = json_object_get(s, "ips");
+    const json_t *system = js_get(systems, js_text(js_at(s, "install.os_id"))), *ips = json_object_get(s, "ips");
     struct str v4 = STR_EMPTY, v6 = STR_EMPTY;
     for (size_t i = json_array_size(ips); i-- > 0;) {
         const json_t *ip = json_array_get(ips, i);
         *(str_eq(js_str(ip, "version"), STR("IPv6")) ? &v6 : &v4) = js_str(ip, "address");
     }
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_put(t, BAREMETAL "type", js_str(map_get(offers, js_str(s, "offer_id")), "name"));
+    label_put(t, BAREMETAL "type", js_str(js_get(offers, js_str(s, "offer_id")), "name"));
     label_put(t, BAREMETAL "os_name", js_str(system, "name"));
     label_put(t, BAREMETAL "os_version", js_str(system, "version"));
     label_put(t, BAREMETAL "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
@@ -253,7 +234,7 @@ static void put_machine(struct refresh *r, struct group_draft *g, const struct m
         label_put_address(t, v4.n ? v4 : v6, r->m->config->port);
 }
 
-static enum refresh_next look_for_machines(struct refresh *r, struct group_draft *g, struct err *err)
+static enum refresh_next look_for_machines(struct refresh *r, struct err *err)
 {
     static const struct list_form offers = { .items = "offers", .count = "total_count", .parameter = "page" };
     static const struct list_form systems = { .items = "os", .count = "total_count", .parameter = "page" };
@@ -267,27 +248,20 @@ static enum refresh_next look_for_machines(struct refresh *r, struct group_draft
     enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
-    struct map by_offer = { 0 }, by_system = { 0 };
-    index_by_id(&by_offer, lists_items(r, 1));
-    index_by_id(&by_system, lists_items(r, 2));
+    const json_t *by_offer = refresh_index(r, lists_items(r, 1), "id");
+    const json_t *by_system = refresh_index(r, lists_items(r, 2), "id");
     for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_machine(r, g, &by_offer, &by_system, json_array_get(lists_items(r, 0), i));
-    map_deinit(&by_offer);
-    map_deinit(&by_system);
+        put_machine(r, by_offer, by_system, json_array_get(lists_items(r, 0), i));
     return next;
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     const struct scaleway_config *c = r->config;
-    struct group_draft g;
+    static lists_step *const for_instances[] = { plan_servers, plan_addresses, put_instances, NULL };
     if (r->round == 0 && !sign_in(r, err))
         return REFRESH_FAILED;
-    group_draft_init(&g, r->arena, STR("scaleway"));
-    enum refresh_next next = (str_eq(c->role, STR("baremetal")) ? look_for_machines : look_for_instances)(r, &g, err);
-    if (next != REFRESH_DONE)
-        return next;
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    return str_eq(c->role, STR("baremetal")) ? look_for_machines(r, err) : lists_walk(r, for_instances, err);
 }
 
 const struct discovery_kind scaleway_kind = {

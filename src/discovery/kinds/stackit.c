@@ -43,14 +43,14 @@ static bool text_or_file(struct refresh *r, struct str text, struct str path, st
     return text.n || path.n == 0 || bearer_file(r, path, out, err);
 }
 
-static bool ask_token(struct refresh *r, struct err *err)
+static bool request_token(struct refresh *r, struct token_request *q, struct err *err)
 {
     const struct stackit_config *c = r->config;
     struct str text, key, url = world_env(r->m->world, "STACKIT_TOKEN_BASEURL");
     if (!text_or_file(r, c->service_account_key, c->service_account_key_path, &text, err) ||
         !text_or_file(r, c->private_key, c->private_key_path, &key, err))
         return err_wrap(err, "setting up authentication");
-    json_t *account = js_parse(text, err);
+    const json_t *account = refresh_own(r, js_parse(text, err));
     if (!account)
         return err_wrap(err, "setting up authentication: service account key");
     const json_t *credentials = json_object_get(account, "credentials");
@@ -61,20 +61,17 @@ static bool ask_token(struct refresh *r, struct err *err)
         .client_id = js_str(credentials, "sub"), .audience = js_str(credentials, "aud"),
         .client_certificate_key_id = js_str(credentials, "kid"),
     };
-    struct bearer_request q = { .url = url.n ? url : STR("https://service-account.api.stackit.cloud/token") };
-    bool ok = oauth_jwt_form(r->arena, &jwt, key.n ? key : js_str(credentials, "privateKey"), r->m->wall, str_c(id), &q.form, err);
-    json_decref(account);
-    if (!ok)
-        return err_wrap(err, "setting up authentication");
-    bearer_ask(r, &q);
-    return true;
+    q->url = url.n ? url : STR("https://service-account.api.stackit.cloud/token");
+    key = key.n ? key : js_str(credentials, "privateKey");
+    return oauth_jwt_form(r->arena, &jwt, key, r->m->wall, str_c(id), &q->form, err) ||
+           err_wrap(err, "setting up authentication");
 }
 
 /* ---- Servers ---- */
 
 #define META "__meta_stackit_"
 
-static void put_server(struct refresh *r, struct group_draft *g, const json_t *s)
+static void put_server(struct refresh *r, const json_t *s)
 {
     static const struct label_path paths[] = {
         { META "id", "id" },
@@ -95,7 +92,7 @@ static void put_server(struct refresh *r, struct group_draft *g, const json_t *s
     }
     if (outside.n == 0 && inside.n == 0)
         return;
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), s);
     label_put(t, META "project", c->project);
     label_put(t, META "public_ipv4", outside);
@@ -108,29 +105,24 @@ static void put_server(struct refresh *r, struct group_draft *g, const json_t *s
             label_put_key(t, META "labelpresent_", str_c(key), STR("true"));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next look(struct refresh *r, struct err *err)
 {
     static const struct list_form servers = { .items = "items" };
     const struct stackit_config *c = r->config;
-    bool by_key = c->service_account_key.n || c->service_account_key_path.n;
-    if (by_key && r->round == 0 && bearer_needed(r))
-        return ask_token(r, err) ? REFRESH_ASK : REFRESH_FAILED;
-    if (by_key && r->round == 1 && !r->lists && !bearer_take(r, err))
-        return REFRESH_FAILED;
     struct str base = c->endpoint.n ? c->endpoint : arena_printf(r->arena, "https://iaas.api.%.*s.stackit.cloud", STR_ARG(c->region));
     const struct list_query list = {
         .url = arena_printf(r->arena, "%.*s%sv1/projects/%.*s/servers?details=true", STR_ARG(base), str_ends(base, STR("/")) ? "" : "/",
                             STR_ARG(c->project)),
         .form = &servers,
     };
-    struct group_draft g;
-    enum refresh_next next = bearer_fetch(r, &list, 1, err);
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, STR("stackit"));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_server(r, &g, json_array_get(lists_items(r, 0), i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    return lists_each(r, &list, 1, put_server, err);
+}
+
+static enum refresh_next refresh(struct refresh *r, struct err *err)
+{
+    const struct stackit_config *c = r->config;
+    bool by_key = c->service_account_key.n || c->service_account_key_path.n;
+    return by_key ? bearer_refresh(r, request_token, look, err) : look(r, err);
 }
 
 const struct discovery_kind stackit_kind = {

@@ -41,38 +41,29 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 #define META "__meta_triton_"
 
-static void put_container(struct refresh *r, struct label_draft *t, const json_t *c)
+static struct label_draft *target_of(struct refresh *r, struct str id)
+{
+    const struct triton_config *c = r->config;
+    struct label_draft *t = refresh_target(r);
+    label_putf(t, "__address__", "%.*s.%.*s:%lld", STR_ARG(id), STR_ARG(c->dns_suffix), (long long)c->common.port);
+    return t;
+}
+
+static void put_container(struct refresh *r, const json_t *c)
 {
     static const struct label_path paths[] = {
         { META "machine_id", "vm_uuid" },       { META "machine_alias", "vm_alias" }, { META "machine_brand", "vm_brand" },
         { META "machine_image", "vm_image_uuid" }, { META "server_id", "server_uuid" },
     };
+    struct label_draft *t = target_of(r, js_str(c, "vm_uuid"));
     label_put_paths(t, paths, ARRAY_LEN(paths), c);
     label_put(t, META "groups", js_tags(r->arena, json_object_get(c, "groups"), STR(",")));
 }
 
-static void put_node(struct refresh *r, struct label_draft *t, const json_t *c)
+static void put_node(struct refresh *r, const json_t *c)
 {
     static const struct label_path paths[] = { { META "machine_id", "server_uuid" }, { META "machine_alias", "server_hostname" } };
-    (void)r;
-    label_put_paths(t, paths, ARRAY_LEN(paths), c);
-}
-
-static struct str discover_url(struct refresh *r, bool nodes)
-{
-    const struct triton_config *c = r->config;
-    struct buf url = { 0 }, groups = { 0 };
-    buf_printf(&url, "https://%.*s:%lld/v%lld/%sdiscover", STR_ARG(c->endpoint), (long long)c->common.port, (long long)c->version,
-               nodes ? "gz/" : "");
-    for (size_t i = 0; i < c->groups.n; i++)
-        buf_printf(&groups, "%s%.*s", i ? "," : "", STR_ARG(c->groups.v[i]));
-    if (groups.n) {
-        buf_c(&url, "?groups=");
-        http_query_escape(&url, buf_view(&groups));
-    }
-    struct str text = arena_str_take(r->arena, &url);
-    buf_deinit(&groups);
-    return text;
+    label_put_paths(target_of(r, js_str(c, "server_uuid")), paths, ARRAY_LEN(paths), c);
 }
 
 static enum refresh_next refresh(struct refresh *r, struct err *err)
@@ -80,20 +71,11 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     static const struct list_form of_containers = { .items = "containers" }, of_nodes = { .items = "cns" };
     const struct triton_config *c = r->config;
     bool nodes = str_eq(c->role, STR("cn"));
-    const struct list_query list = { .url = discover_url(r, nodes), .form = nodes ? &of_nodes : &of_containers };
-    enum refresh_next next = lists_fetch(r, &list, 1, err);
-    struct group_draft g;
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, list.url);
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++) {
-        const json_t *machine = json_array_get(lists_items(r, 0), i);
-        struct label_draft *t = group_draft_target(&g);
-        (nodes ? put_node : put_container)(r, t, machine);
-        label_putf(t, "__address__", "%.*s.%.*s:%lld", STR_ARG(js_str(machine, nodes ? "server_uuid" : "vm_uuid")), STR_ARG(c->dns_suffix),
-                   (long long)c->common.port);
-    }
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    struct str url = arena_printf(r->arena, "https://%.*s:%lld/v%lld/%sdiscover", STR_ARG(c->endpoint),
+                                  (long long)c->common.port, (long long)c->version, nodes ? "gz/" : "");
+    r->targets.source = url = refresh_url_with(r, url, "groups", refresh_commas(r, c->groups));
+    const struct list_query list = { .url = url, .form = nodes ? &of_nodes : &of_containers };
+    return lists_each(r, &list, 1, nodes ? put_node : put_container, err);
 }
 
 const struct discovery_kind triton_kind = {

@@ -60,46 +60,38 @@ static json_t *value_to_json(const struct xml_node *value)
     return json_stringn(type->text.p ? type->text.p : "", type->text.n);
 }
 
-static void write_text(struct buf *b, struct str s)
-{
-    for (size_t i = 0; i < s.n; i++)
-        s.p[i] == '<' ? buf_c(b, "&lt;") : s.p[i] == '&' ? buf_c(b, "&amp;") : buf_byte(b, s.p[i]);
-}
-
 static void write_string(struct buf *b, struct str s)
 {
     buf_c(b, "<param><value><string>");
-    write_text(b, s);
+    for (size_t i = 0; i < s.n; i++)
+        s.p[i] == '<' ? buf_c(b, "&lt;") : s.p[i] == '&' ? buf_c(b, "&amp;") : buf_byte(b, s.p[i]);
     buf_c(b, "</string></value></param>");
 }
 
 static void call(struct refresh *r, const char *method, struct buf *parameters)
 {
     const struct uyuni_config *c = r->config;
-    struct str server = c->server;
-    while (str_ends(server, STR("/")))
-        server.n--;
-    struct ask *a = refresh_getf(r, "%.*s/rpc/api", STR_ARG(server));
-    a->method = STR("POST");
-    a->body = arena_printf(r->arena, "<?xml version=\"1.0\" encoding=\"UTF-8\"?><methodCall><methodName>%s</methodName><params>%.*s</params></methodCall>",
-                           method, STR_ARG(buf_view(parameters)));
-    ask_header(a, "Content-Type", STR("text/xml"));
+    struct str body =
+        arena_printf(r->arena,
+                     "<?xml version=\"1.0\" "
+                     "encoding=\"UTF-8\"?><methodCall><methodName>%s</methodName><params>%.*s</params></methodCall>",
+                     method, STR_ARG(buf_view(parameters)));
+    ask_post(refresh_getf(r, "%.*s/rpc/api", STR_ARG(url_without_slash(c->server))), "text/xml", body);
     buf_deinit(parameters);
 }
 
 /* The value in the i-th answer, the look's. */
 static const json_t *result(struct refresh *r, size_t i, struct err *err)
 {
-    struct str body;
-    const struct xml_node *top = refresh_body(r, i, &body, err) ? xml_parse(r->arena, body, err) : NULL;
+    const struct xml_node *top = refresh_xml(r, i, err);
     if (!top)
         return NULL;
     const struct xml_node *fault = xml_child(top, "fault");
-    json_t *held = refresh_new_array(r);
-    json_array_append_new(held, value_to_json(xml_child(fault ? fault : xml_child(xml_child(top, "params"), "param"), "value")));
+    const struct xml_node *holder = fault ? fault : xml_child(xml_child(top, "params"), "param");
+    const json_t *value = refresh_own(r, value_to_json(xml_child(holder, "value")));
     if (!fault)
-        return json_array_get(held, 0);
-    err_set(err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(json_array_get(held, 0), "faultString")));
+        return value;
+    err_set(err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(value, "faultString")));
     return NULL;
 }
 
@@ -128,13 +120,7 @@ static void ask_about(struct refresh *r, const char *method, struct str token, c
     call(r, method, &b);
 }
 
-static void index_by(struct map *m, const json_t *all, const char *key)
-{
-    for (size_t i = 0; i < json_array_size(all); i++)
-        map_put(m, js_str(json_array_get(all, i), key), json_array_get(all, i));
-}
-
-static void put_endpoint(struct refresh *r, struct group_draft *g, const json_t *e, const json_t *system, const json_t *network)
+static void put_endpoint(struct refresh *r, const json_t *e, const json_t *system, const json_t *network)
 {
     static const struct label_path of_endpoint[] = {
         { META "system_id", "system_id" },     { META "endpoint_name", "endpoint_name" }, { META "exporter", "exporter_name" },
@@ -142,38 +128,32 @@ static void put_endpoint(struct refresh *r, struct group_draft *g, const json_t 
     };
     const struct uyuni_config *c = r->config;
     const json_t *groups = json_object_get(system, "system_groups");
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     struct buf names = { 0 };
     for (size_t i = 0; i < json_array_size(groups); i++)
         buf_printf(&names, "%.*s%.*s", i ? (int)c->separator.n : 0, c->separator.p, STR_ARG(js_str(json_array_get(groups, i), "name")));
     label_put_paths(t, of_endpoint, ARRAY_LEN(of_endpoint), e);
-    label_putf(t, META "groups", "%.*s", STR_ARG(buf_view(&names)));
+    label_put(t, META "groups", arena_str_take(r->arena, &names));
     label_put(t, META "minion_hostname", js_str(network, "hostname"));
     label_put(t, META "primary_fqdn", js_str(network, "primary_fqdn"));
     label_put(t, META "scheme", str_eq(js_str(e, "tls_enabled"), STR("1")) ? STR("https") : STR("http"));
     label_putf(t, "__address__", "%.*s:%.*s", STR_ARG(js_str(network, "hostname")), STR_ARG(js_str(e, "port")));
-    buf_deinit(&names);
 }
 
 static bool put_all(struct refresh *r, struct err *err)
 {
     const struct uyuni_config *c = r->config;
     const json_t *systems = r->memory, *endpoints = result(r, 0, err), *networks = endpoints ? result(r, 1, err) : NULL;
-    struct map by_system = { 0 }, by_network = { 0 };
-    struct group_draft g;
     if (!networks)
         return false;
-    index_by(&by_system, systems, "id");
-    index_by(&by_network, networks, "system_id");
-    group_draft_init(&g, r->arena, c->server);
+    const json_t *by_system = refresh_index(r, systems, "id"), *by_network = refresh_index(r, networks, "system_id");
+    r->targets.source = c->server;
     for (size_t i = 0; i < json_array_size(endpoints); i++) {
         const json_t *e = json_array_get(endpoints, i);
         struct str id = js_str(e, "system_id");
-        put_endpoint(r, &g, e, map_get(&by_system, id), map_get(&by_network, id));
+        put_endpoint(r, e, js_get(by_system, id), js_get(by_network, id));
     }
-    map_deinit(&by_system);
-    map_deinit(&by_network);
-    return refresh_put(r, &g, err);
+    return true;
 }
 
 static void ask_login(struct refresh *r)

@@ -12,7 +12,7 @@ static const struct bind fields[] = {
     KIND_PORT(struct vultr_config, "80"),
 };
 
-static void put_instance(struct refresh *r, struct group_draft *g, const json_t *i)
+static void put_instance(struct refresh *r, const json_t *i)
 {
     static const struct label_path paths[] = {
         { "__meta_vultr_instance_id", "id" },
@@ -31,7 +31,7 @@ static void put_instance(struct refresh *r, struct group_draft *g, const json_t 
         { "__meta_vultr_instance_allowed_bandwidth_gb", "allowed_bandwidth" },
         { "__meta_vultr_instance_disk_gb", "disk" },
     };
-    struct label_draft *t = group_draft_target(g);
+    struct label_draft *t = refresh_target(r);
     label_put_paths(t, paths, ARRAY_LEN(paths), i);
     label_put_address(t, js_str(i, "main_ip"), r->m->config->port);
     label_put(t, "__meta_vultr_instance_features", js_tags(r->arena, json_object_get(i, "features"), STR(",")));
@@ -42,14 +42,8 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     static const struct list_form form = { .items = "instances", .next = "meta.links.next", .parameter = "cursor" };
     static const struct list_query lists[] = { { .url = STR_INIT("https://api.vultr.com/v2/instances?per_page=100"), .form = &form } };
-    enum refresh_next next = lists_fetch(r, lists, ARRAY_LEN(lists), err);
-    struct group_draft g;
-    if (next != REFRESH_DONE)
-        return next;
-    group_draft_init(&g, r->arena, STR("Vultr"));
-    for (size_t i = 0; i < json_array_size(lists_items(r, 0)); i++)
-        put_instance(r, &g, json_array_get(lists_items(r, 0), i));
-    return refresh_put(r, &g, err) ? REFRESH_DONE : REFRESH_FAILED;
+    r->targets.source = STR("Vultr");
+    return lists_each(r, lists, ARRAY_LEN(lists), put_instance, err);
 }
 
 const struct discovery_kind vultr_kind = {

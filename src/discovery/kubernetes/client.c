@@ -7,16 +7,6 @@
 #define ACCOUNT              "/var/run/secrets/kubernetes.io/serviceaccount/"
 #define KUBECONFIG_BYTES_MAX (4u << 20)
 
-static bool read_file(struct arena *a, const struct mechanism_world *w, struct str path, struct str *out, struct err *err)
-{
-    struct buf text = { 0 };
-    bool ok = fs_read_file(w->fs, path, KUBECONFIG_BYTES_MAX, &text, err);
-    if (ok)
-        *out = arena_str(a, buf_view(&text));
-    buf_deinit(&text);
-    return ok;
-}
-
 static struct http_client_config *new_http(struct arena *a)
 {
     struct http_client_config *http = ARENA_NEW(a, struct http_client_config);
@@ -49,7 +39,7 @@ static bool find_own(struct arena *a, const struct kubernetes_config *c, const s
     out->http = http;
     if (!c->namespaces.own_namespace)
         return true;
-    if (!read_file(a, w, STR(ACCOUNT "namespace"), &out->own_namespace, err))
+    if (!world_read(w, a, STR(ACCOUNT "namespace"), KUBECONFIG_BYTES_MAX, &out->own_namespace, err))
         return err_wrap(err, "could not determine the pod's namespace");
     return out->own_namespace.n || err_set(err, ERR_INVALID, "could not read own namespace name (empty file)");
 }
@@ -58,7 +48,7 @@ static bool find_own(struct arena *a, const struct kubernetes_config *c, const s
 
 static const struct yaml_node *member(const struct yaml_node *map, const char *key)
 {
-    return map && map->kind == YAML_MAPPING ? yaml_get(map, str_c(key)) : NULL;
+    return yaml_get(map, str_c(key));
 }
 
 static struct str text_of(struct arena *a, const struct yaml_node *map, const char *key)
@@ -136,7 +126,7 @@ static bool read_kubeconfig(struct arena *a, const struct kubernetes_config *c, 
     struct yaml_doc doc = { 0 };
     struct http_client_config *http = new_http(a);
     struct str folder = fs_dir_of(path);
-    if (!read_file(a, w, path, &text, err))
+    if (!world_read(w, a, path, KUBECONFIG_BYTES_MAX, &text, err))
         return false;
     bool ok = yaml_parse(&doc, text, err);
     if (ok) {
@@ -161,7 +151,6 @@ bool k8s_client_find(struct arena *a, const struct kubernetes_config *c, const s
     *out = (struct k8s_client){ .server = c->api_server, .http = &c->common.http };
     if (c->kubeconfig_file.n ? !read_kubeconfig(a, c, w, out, err) : c->api_server.n == 0 && !find_own(a, c, w, out, err))
         return false;
-    while (str_ends(out->server, STR("/")))
-        out->server.n--;
+    out->server = url_without_slash(out->server);
     return true;
 }

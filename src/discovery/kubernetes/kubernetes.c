@@ -68,35 +68,35 @@ static const struct bind fields[] = {
 
 /* ---- Checks ---- */
 
-/* Which selectors a role takes. */
-static const struct {
-    const char *role, *selectors[4];
-} allowed[] = {
-    { "pod", { "pod", "node" } },
-    { "service", { "service" } },
-    { "endpointslice", { "pod", "service", "endpointslice" } },
-    { "endpoints", { "pod", "service", "endpoints" } },
-    { "node", { "node" } },
-    { "ingress", { "ingress" } },
+/* What a role watches, and which selectors it takes. */
+static const struct role {
+    const char *name;
+    enum k8s_resource resource;
+    const char *selectors;
+} roles_of[] = {
+    { "pod", K8S_PODS, "pod, node" },
+    { "node", K8S_NODES, "node" },
+    { "service", K8S_SERVICES, "service" },
+    { "endpoints", K8S_ENDPOINTS, "pod, service, endpoints" },
+    { "endpointslice", K8S_ENDPOINTSLICES, "pod, service, endpointslice" },
+    { "ingress", K8S_INGRESSES, "ingress" },
 };
 
-static bool check_selector_role(struct str role, struct str selector, struct err *err)
+static const struct role *role_of(struct str name)
 {
-    for (size_t i = 0; i < ARRAY_LEN(allowed); i++) {
-        if (!str_eq(role, str_c(allowed[i].role)))
-            continue;
-        struct buf names = { 0 };
-        for (const char *const *s = allowed[i].selectors; *s; s++) {
-            if (str_eq(selector, str_c(*s))) {
-                buf_deinit(&names);
-                return true;
-            }
-            buf_printf(&names, "%s%s", names.n ? ", " : "", *s);
-        }
-        err_set(err, ERR_INVALID, "%s role supports only %s selectors", allowed[i].role, names.p);
-        buf_deinit(&names);
-    }
-    return false;
+    const struct role *role = roles_of;
+    while (!str_eq(name, str_c(role->name)))
+        role++;
+    return role;
+}
+
+static bool check_selector_role(const struct role *role, struct str selector, struct err *err)
+{
+    struct str rest = str_c(role->selectors), one;
+    while (str_split(&rest, ',', &one))
+        if (str_eq(str_trim(one), selector))
+            return true;
+    return err_set(err, ERR_INVALID, "%s role supports only %s selectors", role->name, role->selectors);
 }
 
 static bool check_selectors(const struct kubernetes_config *c, struct err *err)
@@ -106,7 +106,7 @@ static bool check_selectors(const struct kubernetes_config *c, struct err *err)
         for (size_t k = 0; k < i; k++)
             if (str_eq(c->selectors[k].role, s->role))
                 return err_set(err, ERR_INVALID, "duplicated selector role: %.*s", STR_ARG(s->role));
-        if (!check_selector_role(c->role, s->role, err) || !k8s_field_selector_check(s->field, err) ||
+        if (!check_selector_role(role_of(c->role), s->role, err) || !k8s_field_selector_check(s->field, err) ||
             !k8s_label_selector_check(s->label, err))
             return false;
     }
@@ -171,32 +171,15 @@ struct kubernetes {
     size_t watches_count;
 };
 
-static const struct {
-    const char *role;
-    enum k8s_resource resource;
-} roles_of[] = {
-    { "pod", K8S_PODS },             { "node", K8S_NODES },
-    { "service", K8S_SERVICES },     { "endpoints", K8S_ENDPOINTS },
-    { "endpointslice", K8S_ENDPOINTSLICES }, { "ingress", K8S_INGRESSES },
-};
-
 static const struct kubernetes_config *config_of(const struct kubernetes *k)
 {
     return (const void *)k->m.config;
 }
 
-static enum k8s_resource resource_of(struct str role)
-{
-    size_t i = 0;
-    while (!str_eq(role, str_c(roles_of[i].role)))
-        i++;
-    return roles_of[i].resource;
-}
-
 static const struct kubernetes_selector *selector_of(const struct kubernetes_config *c, enum k8s_resource resource)
 {
     for (size_t i = 0; i < c->selectors_count; i++)
-        if (resource_of(c->selectors[i].role) == resource)
+        if (role_of(c->selectors[i].role)->resource == resource)
             return &c->selectors[i];
     return NULL;
 }
@@ -329,7 +312,10 @@ static void count_event(struct kubernetes *k, enum k8s_resource resource, const 
 {
     for (size_t i = 0; i < ARRAY_LEN(roles_of); i++)
         if (roles_of[i].resource == resource) {
-            const struct str labels[] = { !before ? STR("add") : now ? STR("update") : STR("delete"), str_c(roles_of[i].role) };
+            const struct str labels[] = { !before ? STR("add")
+                                          : now   ? STR("update")
+                                                  : STR("delete"),
+                                          str_c(roles_of[i].name) };
             counter_add_shared(metric_vec_counter(k->m.world->stats->kubernetes_events, labels), 1);
         }
 }
@@ -422,7 +408,7 @@ static void start(struct mechanism *m)
     struct err err = { 0 };
     arena_init(&k->arena, ARENA_NO_LIMIT);
     arena_init(&k->scratch, ARENA_NO_LIMIT);
-    k->own = resource_of(config_of(k)->role);
+    k->own = role_of(config_of(k)->role)->resource;
     if (!k8s_client_find(&k->arena, config_of(k), m->world, &k->client, &err)) {
         log_error("Cannot create service discovery", LOG_ERR(&err), LOG_CSTR("type", "kubernetes"), LOG_STR("config", m->consumer));
         return;

@@ -65,32 +65,23 @@ static struct k8s_ports ports(struct arena *a, const json_t *array, const char *
 
 /* ---- Pods ---- */
 
-static struct str container_id(struct arena *a, const json_t *statuses, struct str name)
-{
-    for (size_t i = 0; i < json_array_size(statuses); i++)
-        if (str_eq(js_str(json_array_get(statuses, i), "name"), name))
-            return text(a, json_array_get(statuses, i), "containerID");
-    return STR_EMPTY;
-}
-
 static size_t read_containers(struct arena *a, const json_t *array, const json_t *statuses, bool init, struct k8s_container *out)
 {
     size_t n = json_array_size(array);
     for (size_t i = 0; i < n; i++) {
         const json_t *c = json_array_get(array, i);
         struct str name = text(a, c, "name");
-        out[i] = (struct k8s_container){ name, text(a, c, "image"), container_id(a, statuses, name), init,
-                                         ports(a, json_object_get(c, "ports"), "containerPort") };
+        out[i] =
+            (struct k8s_container){ name, text(a, c, "image"), text(a, js_find(statuses, "name", name), "containerID"),
+                                    init, ports(a, json_object_get(c, "ports"), "containerPort") };
     }
     return n;
 }
 
 static struct str ready_of(struct arena *a, const json_t *conditions)
 {
-    for (size_t i = 0; i < json_array_size(conditions); i++)
-        if (str_eq(js_str(json_array_get(conditions, i), "type"), STR("Ready")))
-            return arena_lower(a, js_str(json_array_get(conditions, i), "status"));
-    return STR("unknown");
+    const json_t *ready = js_find(conditions, "type", STR("Ready"));
+    return ready ? arena_lower(a, js_str(ready, "status")) : STR("unknown");
 }
 
 static void read_pod(struct arena *a, const json_t *json, struct k8s_pod *out)

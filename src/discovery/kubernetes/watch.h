@@ -14,7 +14,6 @@
 
 #define K8S_OBJECTS_MAX 1000000u
 
-enum k8s_event { K8S_ADDED, K8S_CHANGED, K8S_DELETED };
 enum k8s_stage { K8S_LIST, K8S_WATCH };
 
 struct k8s_watch {
