@@ -245,10 +245,7 @@ static void notice_rule_names(const struct config *c, struct notices *notices)
 
 static void resolve_paths(struct config *c)
 {
-    struct str *globs = arena_alloc_array(&c->arena, c->templates.n, sizeof *globs);
-    for (size_t i = 0; i < c->templates.n; i++)
-        globs[i] = http_join_dir(&c->arena, c->base, c->templates.v[i]);
-    c->templates = (struct str_list){ c->templates.v ? globs : NULL, c->templates.n };
+    c->templates = config_resolve_globs(&c->arena, c->base, c->templates);
     if (c->event_recorder && bind_is_zero(&event_recorder_config_bind, c->event_recorder))
         c->event_recorder = NULL;
     struct event_recorder_config *events = c->event_recorder;
@@ -319,7 +316,6 @@ static void take_sections(struct config *c, const struct config *sections)
     c->path = own.path;
     c->base = own.base;
     c->hash = own.hash;
-    c->cleanups = own.cleanups;
     atomic_init(&c->refs, 1);
 }
 
@@ -330,22 +326,10 @@ static void notice_place(struct notices *notices, struct str field, const struct
         notice_add(notices, NOTICE_PLACE, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field), field.n ? ": " : "", err->text);
 }
 
-static bool decode(struct config *c, struct binding *b, struct err *err)
-{
-    struct config *sections = MEM_NEW(struct config);
-    bool ok = bind_document(b, &config_bind, c->doc.root, sections, err);
-    if (!ok)
-        notice_place(b->notices, b->field, err);
-    if (ok)
-        take_sections(c, sections);
-    mem_free(sections);
-    return ok;
-}
-
 static bool finish_prometheus_half(struct config *c, const struct config_options *options, struct binding *b,
                                    struct err *err)
 {
-    const struct yaml_node *global = c->doc.root ? yaml_get(c->doc.root, STR("global")) : NULL;
+    const struct yaml_node *global = yaml_get(c->doc.root, STR("global"));
     const struct prometheus_compose with = { .global = &c->global.prometheus, .base = c->base, .fs = options->fs,
                                              .environment = options->environment, .binding = b, .files = &c->files };
     if (!global || bind_is_null(global)) /* upstream's defaults say more than those of a `global` that is there */
@@ -357,8 +341,12 @@ static bool finish_prometheus_half(struct config *c, const struct config_options
 
 static bool load_bound(struct config *c, const struct config_options *options, struct binding *b, struct err *err)
 {
-    if (!decode(c, b, err))
+    struct config sections = { 0 };
+    if (!bind_document(b, &config_bind, c->doc.root, &sections, err)) {
+        notice_place(b->notices, b->field, err);
         return false;
+    }
+    take_sections(c, &sections);
     const struct yaml_node *root = c->doc.root;
     bool empty = !root || bind_is_null(root);
     c->prometheus.present = options->tsdb_path_given || has_prometheus_section(root);
@@ -375,16 +363,6 @@ static bool load_bound(struct config *c, const struct config_options *options, s
     return true;
 }
 
-static bool load(struct config *c, struct str text, const struct config_options *options, struct notices *notices,
-                 struct err *err)
-{
-    struct config_env env = { .matcher_mode = options->matcher_mode, .fs = options->fs, .local = options->local_zone };
-    struct binding b = { .arena = &c->arena, .notices = notices, .env = &env };
-    bool ok = yaml_parse(&c->doc, text, err) && load_bound(c, options, &b, err);
-    c->cleanups = b.cleanups;
-    return ok;
-}
-
 bool config_load(struct str text, const struct config_options *options, struct config **out,
                  struct notices *notices, struct err *err)
 {
@@ -394,18 +372,22 @@ bool config_load(struct str text, const struct config_options *options, struct c
     c->path = arena_str(&c->arena, options->path);
     c->base = http_path_clean(&c->arena, fs_dir_of(c->path));
     c->hash = config_hash(text);
-    if (!load(c, text, options, notices, err)) {
+    struct config_env env = { .matcher_mode = options->matcher_mode, .fs = options->fs, .local = options->local_zone };
+    struct binding b = { .arena = &c->arena, .notices = notices, .env = &env };
+    bool ok = yaml_parse(&c->doc, text, err) && load_bound(c, options, &b, err);
+    c->cleanups = b.cleanups;
+    if (ok)
+        *out = c;
+    else
         config_free(c);
-        return false;
-    }
-    *out = c;
-    return true;
+    return ok;
 }
 
 const struct config *config_retain(const struct config *c)
 {
     struct config *counted = (struct config *)(uintptr_t)c;
-    atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
+    if (counted)
+        atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
     return c;
 }
 
@@ -414,6 +396,16 @@ void config_release(const struct config *c)
     struct config *counted = (struct config *)(uintptr_t)c;
     if (counted && atomic_fetch_sub_explicit(&counted->refs, 1, memory_order_acq_rel) == 1)
         config_free(counted);
+}
+
+void config_owner_retain(void *config)
+{
+    config_retain(config);
+}
+
+void config_owner_release(void *config)
+{
+    config_release(config);
 }
 
 /* ---- Queries ---- */

@@ -95,8 +95,12 @@ struct config {
  * words, ERR_LIMIT. */
 MUST_CHECK bool config_load(struct str text, const struct config_options *options, struct config **out,
                             struct notices *notices, struct err *err);
+/* Any thread; NULL is fine. */
 const struct config *config_retain(const struct config *c);
-void config_release(const struct config *c); /* any thread */
+void config_release(const struct config *c);
+/* The same for folders that count references to an owner whose type they do not know. */
+void config_owner_retain(void *config);
+void config_owner_release(void *config);
 
 const struct config_receiver *config_receiver_find(const struct config *c, struct str name); /* NULL if unknown */
 /* The effective configuration of the alert half as YAML, secrets as <secret>: config.original of the status API. */

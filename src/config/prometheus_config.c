@@ -236,7 +236,7 @@ static bool check_globs(struct str_list globs, const char *what, struct err *err
     return true;
 }
 
-static struct str_list resolve_globs(struct arena *a, struct str base, struct str_list globs)
+struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs)
 {
     struct str *v = arena_alloc_array(a, globs.n, sizeof *v);
     for (size_t i = 0; i < globs.n; i++)
@@ -274,8 +274,8 @@ static bool finish(struct jobs *j, struct err *err)
     prometheus_global_expand(with->global, with->environment, a, with->binding->notices);
     if (!otlp_config_finish(&p->otlp, names, err))
         return false;
-    p->rule_files = resolve_globs(a, with->base, p->rule_files);
-    p->scrape_config_files = resolve_globs(a, with->base, p->scrape_config_files);
+    p->rule_files = config_resolve_globs(a, with->base, p->rule_files);
+    p->scrape_config_files = config_resolve_globs(a, with->base, p->scrape_config_files);
     return read_scrape_files(j, err);
 }
 

@@ -70,6 +70,8 @@ struct prometheus_compose {
     struct binding *binding;                     /* arena, notices, cleanups */
     struct config_file **files;                  /* those read, also when it fails: the caller's to free */
 };
+struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs); /* against that directory */
+
 /* Checks the sections against each other in upstream's order and finishes them. */
 MUST_CHECK bool prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *with, struct err *err);
 

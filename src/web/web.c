@@ -44,17 +44,13 @@ const size_t web_prometheus_metrics_count = ARRAY_LEN(web_prometheus_metrics);
 
 /* ---- the end of a request ---- */
 
-static struct str method_label(struct arena *a, struct str method)
+static struct str method_label(struct str method)
 {
-    char *p = arena_alloc(a, method.n);
-    for (size_t i = 0; i < method.n; i++)
-        p[i] = ascii_lower(method.p[i]);
-    struct str lower = str_of(p, method.n);
     static const struct str known[] = { STR_INIT("get"), STR_INIT("post"), STR_INIT("put"), STR_INIT("head"),
                                         STR_INIT("delete"), STR_INIT("options"), STR_INIT("connect"),
                                         STR_INIT("patch"), STR_INIT("trace"), STR_INIT("notify") };
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        if (str_eq(lower, known[i]))
+        if (str_eq_nocase(method, known[i]))
             return known[i];
     return STR("unknown");
 }
@@ -62,14 +58,6 @@ static struct str method_label(struct arena *a, struct str method)
 static struct web_call *web_call_of(struct api_call *c)
 {
     return container_of(c, struct web_call, call);
-}
-
-static bool is_json(const struct http_response *res)
-{
-    for (size_t i = 0; i < res->headers_count; i++)
-        if (str_eq_nocase(res->headers[i].name, STR("Content-Type")))
-            return str_starts(res->headers[i].value, STR("application/json"));
-    return false;
 }
 
 static void measure_for_prometheus(struct web *w, const struct web_call *c)
@@ -91,7 +79,7 @@ static void measured_finish(struct api_call *call)
     if (c->handler.n && w->prometheus_stats.requests)
         measure_for_prometheus(w, c);
     if (c->handler.n) {
-        struct str method = method_label(call->req->arena, call->req->method);
+        struct str method = method_label(call->req->method);
         struct str values[3] = { c->handler, method, arena_printf(call->req->arena, "%d", call->res->status) };
         histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
         if (!c->is_api)
@@ -101,7 +89,7 @@ static void measured_finish(struct api_call *call)
         int left = atomic_fetch_sub(&w->gets, 1) - 1;
         gauge_set(&w->stats.in_flight, left);
     }
-    if (c->is_api && is_json(call->res))
+    if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count, STR("Content-Type")), STR("application/json")))
         http_response_compress(call->req, call->res);
     c->finish(call);
 }
@@ -381,15 +369,6 @@ static bool handle_found(struct web_call *c, struct str path, bool early, enum h
     return true;
 }
 
-static void handle_route(struct web_call *c, struct str path)
-{
-    enum http_route_result found;
-    if (handle_found(c, path, false, &found))
-        return;
-    http_answer_unrouted(c->call.res, c->call.req, found, &c->call.route, c->web->prefix);
-    api_finish(&c->call);
-}
-
 /* ---- the APIs' doors ---- */
 
 static struct str v2_handler_label(struct str path)
@@ -559,7 +538,11 @@ static void handle_open(struct web_call *c)
             return;
         }
     }
-    handle_route(c, path);
+    enum http_route_result found;
+    if (!handle_found(c, path, false, &found)) {
+        http_answer_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
+        api_finish(&c->call);
+    }
 }
 
 /* ---- while the store is being opened ---- */
@@ -622,6 +605,12 @@ static void end_waiting(struct web *w, struct web_call *state)
         enter(c);
         c = next;
     }
+}
+
+struct str web_prefix(struct arena *a, struct str flag)
+{
+    struct str bare = str_trim_set(flag, STR("/"));
+    return bare.n ? arena_printf(a, "/%.*s", STR_ARG(bare)) : STR_EMPTY;
 }
 
 void web_open(struct web *w)

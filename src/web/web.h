@@ -69,6 +69,8 @@ struct web {
     _Atomic(struct web_call *) waiting; /* for the start's end; web.c has two values that say that it is over */
 };
 
+struct str web_prefix(struct arena *a, struct str flag); /* "x/" as web.prefix wants it */
+
 void web_handle(struct web *w, struct web_call *c);
 void web_open(struct web *w);  /* everything runs: who waited is answered */
 void web_close(struct web *w); /* instead: the start was given up, 503 for who waits and whoever comes */
