@@ -11,69 +11,29 @@
 #define COMPARED_MAX      500  /* alerts whose labels are compared, each with each */
 #define SHARED_BYTES_MIN  6    /* fewer are not worth leaving out */
 
-bool alerts_read_labels(struct ctl *c, struct json_reader *r, struct labels *out)
-{
-    struct str key, value;
-    size_t n = 0, capacity = 16;
-    struct label *v = arena_alloc_array(c->arena, capacity, sizeof *v);
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        if (!jr_str(r, &value))
-            return false;
-        ARENA_RESERVE(c->arena, v, capacity, n + 1);
-        v[n++] = (struct label){ key, value };
-    }
-    *out = (struct labels){ v, n };
-    return !r->failed;
-}
-
-static bool read_fields(struct ctl *c, struct json_reader *r, struct shown_alert *a)
-{
-    struct str key;
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        bool ok = str_eq(key, STR("labels"))         ? alerts_read_labels(c, r, &a->labels)
-                  : str_eq(key, STR("annotations"))  ? alerts_read_labels(c, r, &a->annotations)
-                  : str_eq(key, STR("startsAt"))     ? ctl_read_time(r, &a->starts_at)
-                  : str_eq(key, STR("endsAt"))       ? ctl_read_time(r, &a->ends_at)
-                  : str_eq(key, STR("generatorURL")) ? jr_str(r, &a->generator_url)
-                  : str_eq(key, STR("fingerprint"))  ? jr_str(r, &a->fingerprint)
-                  : str_eq(key, STR("status"))       ? ctl_read_member(r, STR("state"), &a->state)
-                                                     : jr_skip(r);
-        if (!ok)
-            return false;
-    }
-    return !r->failed;
-}
-
 static bool read_alert(struct ctl *c, struct json_reader *r, struct shown_alert *a)
 {
-    struct json_reader one;
-    *a = (struct shown_alert){ .state = STR_EMPTY };
-    if (!jr_raw(r, &a->raw))
-        return false;
-    json_reader_init(&one, a->raw, c->arena);
-    return (read_fields(c, &one, a) && jr_finish(&one, &c->err)) || jr_fail(r, "not an alert");
+    const struct ctl_member members[] = {
+        { "labels", .labels = &a->labels },            { "annotations", .labels = &a->annotations },
+        { "startsAt", .time = &a->starts_at },         { "endsAt", .time = &a->ends_at },
+        { "generatorURL", .text = &a->generator_url }, { "fingerprint", .text = &a->fingerprint },
+        { "status.state", .text = &a->state },         { 0 },
+    };
+    return jr_raw(r, &a->raw) && (ctl_read_json(c->arena, a->raw, members, &c->err) || jr_fail(r, "not an alert"));
 }
 
 bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count)
 {
     struct json_reader r;
-    size_t n = 0, capacity = 64;
-    struct shown_alert *v = arena_alloc_array(c->arena, capacity, sizeof *v);
+    size_t capacity = 0;
+    *out = NULL;
+    *count = 0;
     json_reader_init(&r, body, c->arena);
-    if (jr_array(&r))
-        while (jr_element(&r)) {
-            ARENA_RESERVE(c->arena, v, capacity, n + 1);
-            if (!read_alert(c, &r, &v[n]))
-                break;
-            v[n].position = n;
-            n++;
-        }
-    *out = v;
-    *count = n;
+    for (jr_array(&r); jr_element(&r); ++*count) {
+        ARENA_RESERVE(c->arena, *out, capacity, *count + 1);
+        (*out)[*count].position = *count;
+        read_alert(c, &r, &(*out)[*count]);
+    }
     return jr_finish(&r, &c->err);
 }
 
@@ -84,22 +44,21 @@ static int by_start(const void *left, const void *right)
     return order ? order : a->position < b->position ? -1 : a->position > b->position;
 }
 
-struct str alerts_map_text(struct ctl *c, struct labels ls)
+struct str alerts_map_text(struct arena *a, struct labels ls)
 {
-    struct str *parts = arena_alloc_array(c->arena, ls.n, sizeof *parts);
+    struct str *parts = arena_alloc_array(a, ls.n, sizeof *parts);
     for (size_t i = 0; i < ls.n; i++)
-        parts[i] = arena_concat(c->arena, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
+        parts[i] = arena_concat(a, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
     str_sort(parts, ls.n);
     struct buf out = { 0 };
     for (size_t i = 0; i < ls.n; i++) {
-        if (i)
-            buf_byte(&out, ' ');
+        buf_c(&out, i ? " " : "");
         buf_str(&out, parts[i]);
     }
-    return arena_str_take(c->arena, &out);
+    return arena_str_take(a, &out);
 }
 
-static struct str map_value(struct labels ls, struct str name)
+struct str alerts_map_value(struct labels ls, struct str name)
 {
     for (size_t i = 0; i < ls.n; i++)
         if (str_eq(ls.v[i].name, name))
@@ -115,9 +74,9 @@ static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
     for (size_t i = 0; i < ARRAY_LEN(heads); i++)
         ctl_table_cell(&t, heads[i]);
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, map_value(v[i].labels, STR("alertname")));
+        ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
         ctl_table_date(c, &t, &v[i].starts_at);
-        ctl_table_cell(&t, map_value(v[i].annotations, STR("summary")));
+        ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
         ctl_table_cell(&t, v[i].state);
     }
     ctl_table_write(&t, &c->out);
@@ -129,9 +88,9 @@ static bool is_common(const struct shown_alert *v, size_t n, struct str alertnam
     bool common = n <= COMPARED_MAX;
     *shared = common ? l->value.n : 0;
     for (size_t i = 0; n <= COMPARED_MAX && i < n; i++) {
-        if (!str_eq(map_value(v[i].labels, STR("alertname")), alertname))
+        if (!str_eq(alerts_map_value(v[i].labels, STR("alertname")), alertname))
             continue;
-        struct str other = map_value(v[i].labels, l->name);
+        struct str other = alerts_map_value(v[i].labels, l->name);
         size_t same = 0;
         while (same < *shared && same < other.n && other.p[same] == l->value.p[same])
             same++;
@@ -160,7 +119,7 @@ enum room { ROOM_AMPLE, ROOM_TIGHT };
 static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n, const struct shown_alert *a, enum room room)
 {
     struct buf telling = { 0 }, rest = { 0 };
-    struct str name = map_value(a->labels, STR("alertname"));
+    struct str name = alerts_map_value(a->labels, STR("alertname"));
     for (size_t i = 0, shared; i < a->labels.n; i++) {
         const struct label *l = &a->labels.v[i];
         if (str_eq(l->name, STR("alertname")))
@@ -171,8 +130,7 @@ static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size
     }
     size_t runes = utf8_count(buf_view(&telling)) + (telling.n && rest.n);
     buf_printf(&telling, "%s%.*s", telling.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
-    ctl_table_cell(t, buf_view(&telling));
-    buf_deinit(&telling);
+    ctl_table_take(t, &telling);
     buf_deinit(&rest);
     return runes;
 }
@@ -189,13 +147,13 @@ static void print_for_people(struct ctl *c, const struct shown_alert *v, size_t 
     for (size_t i = 0; i < t.columns; i++)
         ctl_table_cell(&t, heads[i]);
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, map_value(v[i].labels, STR("alertname")));
+        ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
         ctl_table_cell(&t, utf8_prefix(v[i].fingerprint, FINGERPRINT_SHOWN));
         ctl_table_cell(&t, v[i].state);
         ctl_table_date(c, &t, &v[i].starts_at);
         telling[i] = labels_cell(&t, v, n, &v[i], room);
         if (room == ROOM_AMPLE)
-            ctl_table_cell(&t, map_value(v[i].annotations, STR("summary")));
+            ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
     }
     bool fits = ctl_table_fit(&t, room == ROOM_AMPLE ? LABELS_COLUMN : 0, ctl_terminal_columns(c));
     for (size_t i = 0; fits && i < n; i++)
@@ -215,8 +173,8 @@ static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
     for (size_t i = 0; i < ARRAY_LEN(heads); i++)
         ctl_table_cell(&t, heads[i]);
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, alerts_map_text(c, v[i].labels));
-        ctl_table_cell(&t, alerts_map_text(c, v[i].annotations));
+        ctl_table_cell(&t, alerts_map_text(c->arena, v[i].labels));
+        ctl_table_cell(&t, alerts_map_text(c->arena, v[i].annotations));
         ctl_table_date(c, &t, &v[i].starts_at);
         ctl_table_date(c, &t, &v[i].ends_at);
         ctl_table_cell(&t, v[i].generator_url);
@@ -263,10 +221,8 @@ bool alerts_print(struct ctl *c, struct str body)
 void alerts_filter_query(struct ctl *c, struct buf *q)
 {
     struct str_list texts = ctl_matcher_texts(c);
-    for (size_t i = 0; i < texts.n; i++) {
-        buf_c(q, "&filter=");
-        http_query_escape(q, texts.v[i]);
-    }
+    for (size_t i = 0; i < texts.n; i++)
+        http_form_add(q, "filter", texts.v[i]);
 }
 
 void alerts_matchers_query(const struct matchers *ms, struct buf *q)
@@ -275,8 +231,7 @@ void alerts_matchers_query(const struct matchers *ms, struct buf *q)
     for (size_t i = 0; i < ms->n; i++) {
         buf_reset(&text);
         matcher_write(&text, &ms->v[i]);
-        buf_c(q, "&filter=");
-        http_query_escape(q, buf_view(&text));
+        http_form_add(q, "filter", buf_view(&text));
     }
     buf_deinit(&text);
 }
@@ -289,28 +244,24 @@ struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a)
     return ms;
 }
 
-int ctl_alert_query(void *program)
+int ctl_alert_query(struct ctl *c)
 {
-    struct ctl *c = program;
     struct buf q = { 0 };
     bool none = !c->f.silenced && !c->f.inhibited && !c->f.active && !c->f.unprocessed;
     buf_printf(&q, "/alerts?active=%s", c->f.active || none ? "true" : "false");
     alerts_filter_query(c, &q);
     buf_printf(&q, "&inhibited=%s", c->f.inhibited ? "true" : "false");
-    if (c->f.receiver.n) {
-        buf_c(&q, "&receiver=");
-        http_query_escape(&q, c->f.receiver);
-    }
+    if (c->f.receiver.n)
+        http_form_add(&q, "receiver", c->f.receiver);
     buf_printf(&q, "&silenced=%s&unprocessed=%s", c->f.silenced ? "true" : "false", c->f.unprocessed ? "true" : "false");
     struct str path = arena_str_take(c->arena, &q), body;
-    if (!ctl_replicas_get(c, path, "/alerts", "getAlerts", STR("fingerprint"), &body))
+    if (!ctl_replicas_get(c, path, "/alerts", "getAlerts", "fingerprint", &body))
         return ctl_fail(c);
     return alerts_print(c, body) ? 0 : ctl_fail(c);
 }
 
-int ctl_alert_add(void *program)
+int ctl_alert_add(struct ctl *c)
 {
-    struct ctl *c = program;
     struct labels labels, annotations;
     if (!ctl_parse_pairs(c, ctl_matcher_texts(c), "labels must be specified as key=value pairs", &labels) ||
         !ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs", &annotations))

@@ -12,8 +12,6 @@ struct shown_alert {
     size_t position; /* in the answer: among alerts of one start it decides */
 };
 
-/* {"a":"x"}, in its order. */
-MUST_CHECK bool alerts_read_labels(struct ctl *c, struct json_reader *r, struct labels *out);
 MUST_CHECK bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count);
 /* The same list as a query prints it, by --output; `body` is what json prints. */
 MUST_CHECK bool alerts_print(struct ctl *c, struct str body);
@@ -24,7 +22,9 @@ void alerts_explain(struct ctl *c, struct shown_alert *v, size_t n);
 /* As simple and extended print it. */
 void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n);
 /* a="b" c="d", sorted as text. */
-struct str alerts_map_text(struct ctl *c, struct labels ls);
+struct str alerts_map_text(struct arena *a, struct labels ls);
+/* Of labels or annotations in any order; empty if absent. */
+struct str alerts_map_value(struct labels ls, struct str name);
 /* &filter=… for each matcher; a first one that is none is the alert's name. */
 void alerts_filter_query(struct ctl *c, struct buf *query);
 void alerts_matchers_query(const struct matchers *ms, struct buf *query);

@@ -111,9 +111,8 @@ static void print_json(struct ctl *c, const struct bucket_blocks *all)
     buf_byte(&c->out, '\n');
 }
 
-int ctl_bucket_ls(void *program)
+int ctl_bucket_ls(struct ctl *c)
 {
-    struct ctl *c = program;
     struct bucket_blocks all = { 0 };
     struct objstore *o = open_bucket(c);
     if (!o)
@@ -153,9 +152,8 @@ static bool mark_one(struct ctl *c, struct bucket *b, struct str name, enum bloc
     return true;
 }
 
-int ctl_bucket_mark(void *program)
+int ctl_bucket_mark(struct ctl *c)
 {
-    struct ctl *c = program;
     int mark = 0;
     struct objstore *o = open_bucket(c);
     if (!o)

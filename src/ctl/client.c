@@ -35,7 +35,8 @@ struct ctl_client {
     struct yaml_doc doc;
     struct server *servers; /* those of --alertmanager.url */
     size_t servers_count;
-    struct server at; /* the one that is asked */
+    struct server at;      /* the one that is asked */
+    struct labels headers; /* those of --header */
     mono_ms deadline;
 };
 
@@ -62,12 +63,11 @@ static void call_done(void *arg, const struct http_result *r)
 
 static bool load_http_config(struct ctl *c, struct ctl_client *cl)
 {
-    struct buf text = { 0 };
+    struct str text;
     struct binding b = { .arena = &cl->config_arena };
     struct str path = c->f.http_config_file;
-    bool ok = ctl_read_file(path, &text, &c->err) && yaml_parse(&cl->doc, buf_view(&text), &c->err) &&
+    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(&cl->doc, text, &c->err) &&
               bind_document(&b, &http_client_config_bind, cl->doc.root, &cl->config, &c->err);
-    buf_deinit(&text);
     if (ok)
         http_client_config_resolve(&cl->config, fs_dir_of(path), &cl->config_arena);
     if (ok && tls_check_client_config(&cl->config, fs_posix(), &c->err))
@@ -128,10 +128,7 @@ static struct ctl_client *make_client(struct ctl *c)
 {
     struct ctl_client *cl = MEM_NEW(struct ctl_client);
     cl->loop = loop_new("ctl", NULL);
-    struct buf agent = { 0 };
-    buf_printf(&agent, "%s/" VERSION_OF_ALERTMANAGER, c->name);
-    cl->http = http_client_new(cl->loop, &(struct http_client_options){ .user_agent = buf_view(&agent) });
-    buf_deinit(&agent);
+    cl->http = http_client_new(cl->loop, &(struct http_client_options){ .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
     arena_init(&cl->config_arena, ARENA_NO_LIMIT);
     http_client_config_init(&cl->config);
     cl->config.proxy.proxy_from_environment = c->f.http_config_file.n == 0; /* as Go's default client; a file says so itself */
@@ -140,41 +137,19 @@ static struct ctl_client *make_client(struct ctl *c)
     return cl;
 }
 
-size_t ctl_key_bytes(struct str text)
-{
-    size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':');
-    return equals < colon ? equals : colon;
-}
-
-static bool headers_valid(struct ctl *c)
-{
-    for (size_t i = 0; i < c->f.headers.n; i++) {
-        struct str text = c->f.headers.v[i];
-        size_t at = ctl_key_bytes(text);
-        if (at == STR_NPOS)
-            return err_set(&c->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
-        if (!http_header_name_valid(str_sub(text, 0, at)) || !http_header_value_valid(str_from(text, at + 1)))
-            return err_set(&c->err, ERR_INVALID, "'%.*s' is no HTTP header", STR_ARG(text));
-    }
-    return true;
-}
-
 static struct ctl_request *begin(struct ctl *c, const char *method, struct str url, struct str body, struct str content_type)
 {
     struct ctl_client *cl = c->client;
     struct pending *p = ARENA_NEW(c->arena, struct pending);
-    struct http_header *headers = arena_alloc_array(c->arena, 3 + c->f.headers.n, sizeof *headers);
+    struct http_header *headers = arena_alloc_array(c->arena, 3 + cl->headers.n, sizeof *headers);
     size_t n = 0;
     headers[n++] = (struct http_header){ STR("Accept"), STR("application/json") };
     if (content_type.n)
         headers[n++] = (struct http_header){ STR("Content-Type"), content_type };
     if (cl->at.authorization.n)
         headers[n++] = (struct http_header){ STR("Authorization"), cl->at.authorization };
-    for (size_t i = 0; i < c->f.headers.n; i++) {
-        struct str text = c->f.headers.v[i];
-        size_t at = ctl_key_bytes(text);
-        headers[n++] = (struct http_header){ str_sub(text, 0, at), str_from(text, at + 1) };
-    }
+    for (size_t i = 0; i < cl->headers.n; i++)
+        headers[n++] = (struct http_header){ cl->headers.v[i].name, cl->headers.v[i].value };
     int64_t left = cl->deadline.ms - clock_mono().ms;
     p->c = c;
     p->call = (struct http_call){ .method = str_c(method), .url = url, .headers = headers, .headers_count = n, .body = body,
@@ -184,10 +159,8 @@ static struct ctl_request *begin(struct ctl *c, const char *method, struct str u
     return &p->pub;
 }
 
-static bool perform(struct ctl *c, const char *method, struct str url, struct str body, struct str content_type,
-                    struct ctl_answer *answer)
+static bool await(struct ctl *c, const struct ctl_request *q, struct ctl_answer *answer)
 {
-    struct ctl_request *q = begin(c, method, url, body, content_type);
     while (!q->done)
         loop_run(c->client->loop);
     if (q->ok)
@@ -207,34 +180,10 @@ static struct str minor_version(struct str v)
     return second == STR_NPOS ? v : str_sub(v, 0, first + 1 + second);
 }
 
-/* The strings `version` and `revision` of versionInfo. */
-static void read_version(struct ctl *c, struct str body, struct str *version, struct str *revision)
-{
-    struct json_reader r;
-    struct str key;
-    json_reader_init(&r, body, c->arena);
-    if (!jr_object(&r))
-        return;
-    while (jr_member(&r, &key)) {
-        if (!str_eq(key, STR("versionInfo"))) {
-            (void)jr_skip(&r);
-            continue;
-        }
-        if (!jr_object(&r))
-            return;
-        while (jr_member(&r, &key)) {
-            struct str *into = str_eq(key, STR("version")) ? version : str_eq(key, STR("revision")) ? revision : NULL;
-            if (!(into ? jr_str(&r, into) : jr_skip(&r)))
-                return;
-        }
-    }
-}
-
 static bool get_status(struct ctl *c, struct ctl_answer *answer)
 {
     struct err kept = c->err;
-    struct str url = arena_printf(c->arena, "%.*s/api/v2/status", STR_ARG(c->client->at.base));
-    bool ok = perform(c, "GET", url, STR_EMPTY, STR_EMPTY, answer) && answer->status == 200;
+    bool ok = await(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), answer) && answer->status == 200;
     c->err = kept;
     return ok;
 }
@@ -262,7 +211,8 @@ static bool choose_server(struct ctl *c, struct ctl_answer *answer)
 static void check_version(struct ctl *c, struct ctl_answer answer)
 {
     struct str version = { 0 }, revision = STR_EMPTY, own = STR(VERSION_OF_ALERTMANAGER), prefix = STR("tocsin-");
-    read_version(c, answer.body, &version, &revision);
+    const struct ctl_member members[] = { { "versionInfo.version", .text = &version }, { "versionInfo.revision", .text = &revision }, { 0 } };
+    ctl_read_json(c->arena, answer.body, members, &(struct err){ 0 });
     bool tocsin = str_starts(revision, prefix);
     if (tocsin) {
         version = str_from(revision, prefix.n);
@@ -290,24 +240,10 @@ bool ctl_connect(struct ctl *c)
     return true;
 }
 
-static struct str json_if(struct str body)
-{
-    return body.n ? STR("application/json") : STR_EMPTY;
-}
-
-static struct str api_url(struct ctl *c, struct str path)
-{
-    return arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->at.base), STR_ARG(path));
-}
-
-bool ctl_api(struct ctl *c, const char *method, struct str path, struct str body, struct ctl_answer *answer)
-{
-    return ctl_connect(c) && perform(c, method, api_url(c, path), body, json_if(body), answer);
-}
-
 struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path, struct str body)
 {
-    return begin(c, method, api_url(c, path), body, json_if(body));
+    struct str url = arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->at.base), STR_ARG(path));
+    return begin(c, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
 }
 
 void ctl_api_wait(struct ctl *c)
@@ -315,36 +251,37 @@ void ctl_api_wait(struct ctl *c)
     loop_run(c->client->loop);
 }
 
-/* A client that knows no server of its own, and whose time begins anew with each request; the URL without slashes at its end. */
-static bool connect_plain(struct ctl *c, struct str *base_url)
+struct str ctl_server_url(struct ctl *c, struct str url)
 {
-    if (!c->client) {
-        if (!headers_valid(c))
-            return false;
-        struct ctl_client *cl = make_client(c);
-        cl->at.base = *base_url;
-        if (c->f.http_config_file.n && !load_http_config(c, cl))
-            return false;
-    }
-    ctl_client_renew(c);
-    while (base_url->n && base_url->p[base_url->n - 1] == '/')
-        base_url->n--;
-    return true;
+    if (!str_contains(url, STR("://")))
+        url = arena_printf(c->arena, "http://%.*s", STR_ARG(url));
+    while (str_ends(url, STR("/")))
+        url.n--;
+    return url;
 }
 
-bool ctl_post(struct ctl *c, struct str base_url, struct str path, struct str body, struct str content_type,
+/* A client that knows no server of its own. */
+static bool connect_plain(struct ctl *c)
+{
+    struct labels headers;
+    if (!ctl_split_pairs(c, c->f.headers, &headers))
+        return false;
+    for (size_t i = 0; i < headers.n; i++)
+        if (!http_header_name_valid(headers.v[i].name) || !http_header_value_valid(headers.v[i].value))
+            return err_set(&c->err, ERR_INVALID, "'%.*s' is no HTTP header", STR_ARG(c->f.headers.v[i]));
+    struct ctl_client *cl = make_client(c);
+    cl->headers = labels_copy(&cl->config_arena, headers);
+    return c->f.http_config_file.n == 0 || load_http_config(c, cl);
+}
+
+bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path, struct str body, struct str content_type,
               struct ctl_answer *answer)
 {
-    return connect_plain(c, &base_url) &&
-           perform(c, "POST", arena_printf(c->arena, "%.*s%.*s", STR_ARG(base_url), STR_ARG(path)), body, content_type, answer);
-}
-
-bool ctl_get(struct ctl *c, struct str base_url, const char *method, struct str path_and_query, struct str form,
-             struct ctl_answer *answer)
-{
-    return connect_plain(c, &base_url) &&
-           perform(c, method, arena_printf(c->arena, "%.*s%.*s", STR_ARG(base_url), STR_ARG(path_and_query)), form,
-                   form.n ? STR("application/x-www-form-urlencoded") : STR_EMPTY, answer);
+    if (!c->client && !connect_plain(c))
+        return false;
+    ctl_client_renew(c); /* its time begins anew with each request */
+    struct str url = arena_printf(c->arena, "%.*s%.*s", STR_ARG(ctl_server_url(c, server)), STR_ARG(path));
+    return await(c, begin(c, method, url, body, content_type), answer);
 }
 
 /* What the API's description calls this status of this operation; NULL: it does not name it. */
@@ -385,10 +322,16 @@ bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str b
                 const char *operation, struct str *out)
 {
     struct ctl_answer answer;
-    if (!ctl_api(c, method, path, body, &answer) || !ctl_answer_ok(&answer, method, path, shown, operation, &c->err))
+    if (!ctl_connect(c) || !await(c, ctl_api_begin(c, method, path, body), &answer) ||
+        !ctl_answer_ok(&answer, method, path, shown, operation, &c->err))
         return false;
     *out = answer.body;
     return true;
+}
+
+bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body)
+{
+    return ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body) && ctl_read_json(c->arena, *body, members, &c->err);
 }
 
 void ctl_client_renew(struct ctl *c)

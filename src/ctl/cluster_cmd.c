@@ -11,29 +11,17 @@ struct member {
     struct str address, name;
 };
 
-static bool read_members(struct ctl *c, struct json_reader *r, struct member **out, size_t *count)
+struct members {
+    struct member *v;
+    size_t n, capacity;
+};
+
+static void read_member(struct json_reader *r, void *arg)
 {
-    struct str key;
-    size_t n = 0, capacity = 16;
-    struct member *v = arena_alloc_array(c->arena, capacity, sizeof *v);
-    if (!jr_array(r))
-        return false;
-    while (jr_element(r)) {
-        ARENA_RESERVE(c->arena, v, capacity, n + 1);
-        struct member *m = &v[n++];
-        if (!jr_object(r))
-            return false;
-        while (jr_member(r, &key)) {
-            bool ok = str_eq(key, STR("address")) ? jr_str(r, &m->address)
-                      : str_eq(key, STR("name"))  ? jr_str(r, &m->name)
-                                                  : jr_skip(r);
-            if (!ok)
-                return false;
-        }
-    }
-    *out = v;
-    *count = n;
-    return !r->failed;
+    struct members *all = arg;
+    ARENA_RESERVE(r->arena, all->v, all->capacity, all->n + 1);
+    struct member *m = &all->v[all->n++];
+    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &m->address }, { "name", .text = &m->name }, { 0 } });
 }
 
 struct place {
@@ -59,15 +47,15 @@ static int by_address(const void *a, const void *b)
     return order ? order : (x.port > y.port) - (x.port < y.port);
 }
 
-static void warn_of_replica(struct ctl *c, struct json_reader *r)
+static void warn_of_replica(struct json_reader *r, void *arg)
 {
-    struct str key, address = STR_EMPTY, trouble;
-    while (jr_member(r, &key))
-        if (str_eq(key, STR("troubles")) && jr_array(r))
-            while (jr_element(r) && jr_str(r, &trouble))
-                ctl_warn(c, arena_printf(c->arena, "%.*s %.*s", STR_ARG(address), STR_ARG(trouble)));
-        else if (!(str_eq(key, STR("address")) ? jr_str(r, &address) : jr_skip(r)))
-            return;
+    struct ctl *c = arg;
+    struct str address = STR_EMPTY, troubles = STR("[]"), trouble;
+    struct json_reader list;
+    ctl_read_object(r, (struct ctl_member[]){ { "address", .text = &address }, { "troubles", .raw = &troubles }, { 0 } });
+    json_reader_init(&list, troubles, c->arena);
+    for (jr_array(&list); jr_element(&list) && jr_str(&list, &trouble);)
+        ctl_warn(c, arena_printf(c->arena, "%.*s %.*s", STR_ARG(address), STR_ARG(trouble)));
 }
 
 /* "ready" says that a member has stopped waiting for the others, not that it found them. A tocsin knows more; an Alertmanager has no
@@ -75,38 +63,20 @@ static void warn_of_replica(struct ctl *c, struct json_reader *r)
 static void warn_of_troubles(struct ctl *c)
 {
     struct err kept = c->err;
-    struct str body, key;
-    struct json_reader r;
-    bool known = ctl_api_ok(c, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster", &body);
+    struct str body;
+    if (ctl_api_ok(c, "GET", STR("/tocsin/cluster"), STR_EMPTY, "/tocsin/cluster", "getCluster", &body))
+        ctl_read_json(c->arena, body, (struct ctl_member[]){ { "replicas", .each = warn_of_replica, .arg = c }, { 0 } }, &c->err);
     c->err = kept;
-    if (!known)
-        return;
-    json_reader_init(&r, body, c->arena);
-    if (!jr_object(&r))
-        return;
-    while (jr_member(&r, &key))
-        if (str_eq(key, STR("replicas")) && jr_array(&r))
-            while (jr_element(&r) && jr_object(&r))
-                warn_of_replica(c, &r);
-        else if (!jr_skip(&r))
-            return;
 }
 
-int ctl_cluster_show(void *program)
+int ctl_cluster_show(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct str body, key, cluster = STR("{}"), name = STR_EMPTY, status = STR_EMPTY;
-    struct member *members = NULL;
-    size_t n = 0;
-    struct json_reader r;
-    if (!ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", &body))
-        return ctl_fail(c);
-    json_reader_init(&r, body, c->arena);
-    if (jr_object(&r))
-        while (jr_member(&r, &key))
-            if (!(str_eq(key, STR("cluster")) ? jr_raw(&r, &cluster) : jr_skip(&r)))
-                break;
-    if (!jr_finish(&r, &c->err))
+    struct str body, cluster = STR("{}"), name = STR_EMPTY, status = STR_EMPTY;
+    struct members members = { 0 };
+    const struct ctl_member of_cluster[] = {
+        { "name", .text = &name }, { "status", .text = &status }, { "peers", .each = read_member, .arg = &members }, { 0 },
+    };
+    if (!ctl_status(c, (struct ctl_member[]){ { "cluster", .raw = &cluster }, { 0 } }, &body))
         return ctl_fail(c);
     if (isatty(2) || c->f.verbose)
         warn_of_troubles(c);
@@ -115,28 +85,18 @@ int ctl_cluster_show(void *program)
         buf_byte(&c->out, '\n');
         return 0;
     }
-    json_reader_init(&r, cluster, c->arena);
-    if (jr_object(&r))
-        while (jr_member(&r, &key)) {
-            bool ok = str_eq(key, STR("name"))     ? jr_str(&r, &name)
-                      : str_eq(key, STR("status")) ? jr_str(&r, &status)
-                      : str_eq(key, STR("peers"))  ? read_members(c, &r, &members, &n)
-                                                   : jr_skip(&r);
-            if (!ok)
-                break;
-        }
-    if (!jr_finish(&r, &c->err))
+    if (!ctl_read_json(c->arena, cluster, of_cluster, &c->err))
         return ctl_fail(c);
     buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n", STR_ARG(status), STR_ARG(name));
     if (!str_eq(c->f.output, STR("extended")))
         return 0;
-    if (n)
-        qsort(members, n, sizeof *members, by_address);
+    if (members.n)
+        qsort(members.v, members.n, sizeof *members.v, by_address);
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 1);
-    for (size_t i = 0; i < n; i++) /* the head has no tab at its end, so it is no row of its own */
-        ctl_table_cell(&t, arena_printf(c->arena, "%s%.*s\t%.*s", i ? "" : "Address\tName\n", STR_ARG(members[i].address), STR_ARG(members[i].name)));
-    buf_c(&c->out, n ? "\n" : "\nAddress  Name\n");
+    for (size_t i = 0; i < members.n; i++) /* the head has no tab at its end, so it is no row of its own */
+        ctl_table_cell(&t, arena_printf(c->arena, "%s%.*s\t%.*s", i ? "" : "Address\tName\n", STR_ARG(members.v[i].address), STR_ARG(members.v[i].name)));
+    buf_c(&c->out, members.n ? "\n" : "\nAddress  Name\n");
     ctl_table_write(&t, &c->out);
     return 0;
 }

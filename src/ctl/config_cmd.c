@@ -16,20 +16,19 @@
 
 /* ---- loading ---- */
 
-static struct config *load_text(struct ctl *c, struct str text, struct str path, struct notices *notices, struct err *err)
+static struct config *load_text(struct ctl *c, struct str text, struct config_options options, struct notices *notices, struct err *err)
 {
     struct config *config = NULL;
-    const struct config_options options = { .path = path, .matcher_mode = c->mode, .fs = fs_posix(),
-                                            .local_zone = zones_get(STR("Local")), .environment = env_get };
+    options.matcher_mode = c->mode;
+    options.local_zone = zones_get(STR("Local"));
+    options.environment = env_get;
     return config_load(text, &options, &config, notices, err) ? config : NULL;
 }
 
-struct config *ctl_load_config_file(struct ctl *c, struct str path, struct notices *notices, struct err *err)
+struct config *ctl_load_config_file(struct ctl *c, struct config_options options, struct notices *notices, struct err *err)
 {
-    struct buf text = { 0 };
-    struct config *config = ctl_read_file(path, &text, err) ? load_text(c, buf_view(&text), path, notices, err) : NULL;
-    buf_deinit(&text);
-    return config;
+    struct str text;
+    return ctl_read_file(c, options.path, &text, err) ? load_text(c, text, options, notices, err) : NULL;
 }
 
 /* ---- check-config ---- */
@@ -44,39 +43,26 @@ static bool check_templates(const struct config *config, struct err *err)
     return ok;
 }
 
-static void say_found(struct ctl *c, const struct config *config)
+static bool say_result(struct ctl *c, bool ok, const struct err *err)
 {
-    struct buf *out = &c->out;
-    buf_c(out, "Found:\n - global config\n");
-    if (config->route)
-        buf_c(out, " - route\n");
-    buf_printf(out, " - %zu inhibit rules\n - %zu receivers\n - %zu templates\n", config->inhibit_rules_count,
-               config->receivers_count, config->templates.n);
+    buf_printf(&c->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : err->text);
+    return ok;
 }
 
 static bool check_one(struct ctl *c, struct str path)
 {
     struct notices notices;
     struct err err = { 0 };
-    bool ok = false;
     notices_init(&notices);
-    struct config *config = ctl_load_config_file(c, path, &notices, &err);
+    struct config *config = ctl_load_config_file(c, (struct config_options){ .path = path, .fs = fs_posix() }, &notices, &err);
     buf_printf(&c->out, "Checking '%.*s'", STR_ARG(path));
-    if (!config) {
-        buf_printf(&c->out, "  FAILED: %s\n", err.text);
-    } else {
-        buf_c(&c->out, "  SUCCESS\n");
-        say_found(c, config);
-        ok = true;
-        if (config->templates.n) {
-            ok = check_templates(config, &err);
-            if (ok)
-                buf_c(&c->out, "  SUCCESS\n");
-            else
-                buf_printf(&c->out, "  FAILED: %s\n", err.text);
-        }
-        config_release(config);
+    bool ok = say_result(c, config != NULL, &err);
+    if (config) {
+        buf_printf(&c->out, "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu templates\n",
+                   config->route ? " - route\n" : "", config->inhibit_rules_count, config->receivers_count, config->templates.n);
+        ok = config->templates.n == 0 || say_result(c, check_templates(config, &err), &err);
     }
+    config_release(config);
     for (size_t i = 0; i < notices.n; i++) {
         struct buf line = { 0 };
         notice_write(&line, &notices.v[i]);
@@ -89,92 +75,37 @@ static bool check_one(struct ctl *c, struct str path)
     return ok;
 }
 
-int ctl_check_config(void *program)
+int ctl_check_config(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct str_list files = c->f.files;
     static const struct str standard_input = STR_INIT("/dev/stdin");
-    if (files.n == 0) {
-        if (isatty(0)) {
-            err_set(&c->err, ERR_INVALID, "Failed to read from standard input");
-            return ctl_fail(c);
-        }
-        files = (struct str_list){ &standard_input, 1 };
-    }
+    struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
+    if (c->f.files.n == 0 && isatty(0))
+        return ctl_refuse(c, "Failed to read from standard input");
     size_t failed = 0;
     for (size_t i = 0; i < files.n; i++)
         failed += !check_one(c, files.v[i]);
-    if (failed) {
-        err_set(&c->err, ERR_INVALID, "failed to validate %zu file(s)", failed);
-        return ctl_fail(c);
-    }
+    if (failed)
+        return ctl_refuse(c, "failed to validate %zu file(s)", failed);
     return 0;
 }
 
 /* ---- what a server runs ---- */
 
-struct running {
-    struct str original, uptime;
-    struct str version[6]; /* buildUser goVersion revision version branch buildDate */
-};
-static const char *const version_keys[] = { "buildUser", "goVersion", "revision", "version", "branch", "buildDate" };
-
-static bool read_version(struct json_reader *r, struct running *run)
+int ctl_config_show(struct ctl *c)
 {
-    struct str key;
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        bool known = false, ok = true;
-        for (size_t i = 0; i < ARRAY_LEN(version_keys) && !known; i++)
-            if (str_eq(key, str_c(version_keys[i]))) {
-                known = true;
-                ok = jr_str(r, &run->version[i]);
-            }
-        if (!(known ? ok : jr_skip(r)))
-            return false;
-    }
-    return !r->failed;
-}
-
-static bool fetch_running(struct ctl *c, struct running *run, struct str *body)
-{
-    struct json_reader r;
-    struct str key;
-    if (!ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body))
-        return false;
-    *run = (struct running){ .original = STR_EMPTY };
-    json_reader_init(&r, *body, c->arena);
-    if (jr_object(&r))
-        while (jr_member(&r, &key)) {
-            bool ok = str_eq(key, STR("config"))        ? ctl_read_member(&r, STR("original"), &run->original)
-                      : str_eq(key, STR("versionInfo")) ? read_version(&r, run)
-                      : str_eq(key, STR("uptime"))      ? jr_str(&r, &run->uptime)
-                                                        : jr_skip(&r);
-            if (!ok)
-                break;
-        }
-    return jr_finish(&r, &c->err);
-}
-
-int ctl_config_show(void *program)
-{
-    struct ctl *c = program;
-    struct running run;
-    struct str body;
-    if (!fetch_running(c, &run, &body))
+    struct str body, original = STR_EMPTY, v[7] = { 0 };
+    const struct ctl_member members[] = { /* from the second on they are lines of the extended form */
+        { "config.original", .text = &original },  { "versionInfo.buildUser", .text = &v[0] }, { "versionInfo.goVersion", .text = &v[1] },
+        { "versionInfo.revision", .text = &v[2] }, { "versionInfo.version", .text = &v[3] },   { "versionInfo.branch", .text = &v[4] },
+        { "versionInfo.buildDate", .text = &v[5] }, { "uptime", .text = &v[6] },               { 0 },
+    };
+    if (!ctl_status(c, members, &body))
         return ctl_fail(c);
-    if (str_eq(c->f.output, STR("json"))) {
-        buf_str(&c->out, str_trim(body));
-        buf_byte(&c->out, '\n');
-        return 0;
-    }
-    buf_str(&c->out, run.original);
+    buf_str(&c->out, str_eq(c->f.output, STR("json")) ? str_trim(body) : original);
     buf_byte(&c->out, '\n');
-    if (str_eq(c->f.output, STR("extended"))) {
-        for (size_t i = 0; i < ARRAY_LEN(version_keys); i++)
-            buf_printf(&c->out, "%s %.*s\n", version_keys[i], STR_ARG(run.version[i]));
-        buf_printf(&c->out, "uptime %.*s\n", STR_ARG(run.uptime));
+    for (const struct ctl_member *m = members + 1; m->path && str_eq(c->f.output, STR("extended")); m++) {
+        const char *dot = strchr(m->path, '.');
+        buf_printf(&c->out, "%s %.*s\n", dot ? dot + 1 : m->path, STR_ARG(*m->text));
     }
     return 0;
 }
@@ -183,9 +114,10 @@ int ctl_config_show(void *program)
 
 struct config *ctl_load_running_config(struct ctl *c)
 {
-    struct running run;
-    struct str body;
-    return fetch_running(c, &run, &body) ? load_text(c, run.original, STR(""), NULL, &c->err) : NULL;
+    struct str original = STR_EMPTY, body;
+    if (!ctl_status(c, (struct ctl_member[]){ { "config.original", .text = &original }, { 0 } }, &body))
+        return NULL;
+    return load_text(c, original, (struct config_options){ .path = STR(""), .fs = fs_posix() }, NULL, &c->err);
 }
 
 /* The configuration of --config.file, else of the server. */
@@ -199,40 +131,29 @@ static struct config *load_any(struct ctl *c)
     if (c->f.config_file.n) {
         if (c->f.urls.n)
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
-        return ctl_load_config_file(c, c->f.config_file, NULL, &c->err);
+        return ctl_load_config_file(c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL, &c->err);
     }
     c->no_blank_line = false;
     return ctl_load_running_config(c);
 }
 
-static struct route_tree *load_routes(struct ctl *c, struct config **config)
+struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config)
 {
-    const struct route_env env = { 0 };
-    *config = load_any(c);
-    if (!*config)
+    if (!config || !(config->route || err_set(&c->err, ERR_INVALID, "no routes provided")))
         return NULL;
-    if (!(*config)->route) {
-        err_set(&c->err, ERR_INVALID, "no routes provided");
-        config_release(*config);
-        return NULL;
-    }
-    struct route_tree *t = route_tree_new((*config)->route, &env, &c->err);
-    if (!t)
-        config_release(*config);
-    return t;
+    return route_tree_new(config->route, &(struct route_env){ 0 }, &c->err);
 }
 
-int ctl_routes_show(void *program)
+int ctl_routes_show(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct config *config;
-    struct route_tree *t = load_routes(c, &config);
-    if (!t)
-        return ctl_fail(c);
-    route_print_tree(&c->out, t);
+    struct config *config = load_any(c);
+    struct route_tree *t = ctl_routes_of(c, config);
+    int code = t ? 0 : ctl_fail(c);
+    if (t)
+        route_print_tree(&c->out, t);
     route_tree_release(t);
     config_release(config);
-    return 0;
+    return code;
 }
 
 static bool parse_labels(struct ctl *c, struct labels *out)
@@ -245,24 +166,19 @@ static bool parse_labels(struct ctl *c, struct labels *out)
         v[i] = (struct label){ m.name, m.value };
         bool equal = m.op == MATCH_EQ;
         matcher_deinit(&m);
-        if (!equal) {
-            err_set(&c->err, ERR_INVALID, "Labels must be specified as key=value pairs");
-            return false;
-        }
+        if (!equal)
+            return err_set(&c->err, ERR_INVALID, "Labels must be specified as key=value pairs");
     }
     *out = labels_normalize(v, c->f.matchers.n);
     return true;
 }
 
-int ctl_routes_test(void *program)
+int ctl_routes_test(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct config *config;
+    struct config *config = load_any(c);
+    struct route_tree *t = ctl_routes_of(c, config);
     struct labels ls;
-    struct route_tree *t = load_routes(c, &config);
-    if (!t)
-        return ctl_fail(c);
-    bool ok = parse_labels(c, &ls);
+    bool ok = t && parse_labels(c, &ls);
     int code = 0;
     if (ok) {
         struct buf receivers = { 0 };

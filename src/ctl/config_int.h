@@ -5,8 +5,9 @@
 #include "config/config.h"
 #include "ctl/ctl.h"
 
-/* NULL with err. Notices may be NULL. */
-struct config *ctl_load_config_file(struct ctl *c, struct str path, struct notices *notices, struct err *err);
+/* NULL with err. `options` says where, by which file system, and for which half. Notices may be NULL. */
+struct config *ctl_load_config_file(struct ctl *c, struct config_options options, struct notices *notices, struct err *err);
 struct config *ctl_load_running_config(struct ctl *c); /* NULL: c->err */
+struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config); /* NULL: c->err, as it is if there is no configuration */
 
 #endif

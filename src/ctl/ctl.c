@@ -43,10 +43,9 @@ static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
 {
     if (access(arena_cstr(c->arena, path), F_OK) != 0)
         return true;
-    struct buf text = { 0 };
+    struct str text;
     struct yaml_doc *doc = &d->docs[d->count++];
-    bool ok = ctl_read_file(path, &text, &c->err) && yaml_parse(doc, buf_view(&text), &c->err) && holds_texts(doc->root, &c->err);
-    buf_deinit(&text);
+    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(doc, text, &c->err) && holds_texts(doc->root, &c->err);
     return ok || err_wrap(&c->err, "could not load config file: %.*s", STR_ARG(path));
 }
 
@@ -88,9 +87,19 @@ int ctl_fail(struct ctl *c)
     return 1;
 }
 
-struct wire_time ctl_now(void)
+int ctl_fail_in(struct ctl *c, const char *what)
 {
-    return clock_wall();
+    err_wrap(&c->err, "%s", what);
+    return ctl_fail(c);
+}
+
+int ctl_refuse(struct ctl *c, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&c->err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+    return 1;
 }
 
 /* The two largest units of what lies between. */
@@ -138,31 +147,7 @@ void ctl_table_date(struct ctl *c, struct ctl_table *t, const struct go_time *at
 {
     struct buf b = { 0 };
     ctl_write_date(c, &b, at);
-    ctl_table_cell(t, buf_view(&b));
-    buf_deinit(&b);
-}
-
-bool ctl_read_member(struct json_reader *r, struct str wanted, struct str *value)
-{
-    struct str key;
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key))
-        if (!(str_eq(key, wanted) ? jr_str(r, value) : jr_skip(r)))
-            return false;
-    return !r->failed;
-}
-
-bool ctl_read_time(struct json_reader *r, struct go_time *t)
-{
-    struct str text;
-    *t = (struct go_time){ .zone = NULL };
-    if (!jr_str(r, &text))
-        return false;
-    if (!rfc3339_parse(text, &t->t, &t->offset_s))
-        return jr_fail(r, "not a time: %.*s", STR_ARG(text));
-    t->fixed = t->offset_s != 0;
-    return true;
+    ctl_table_take(t, &b);
 }
 
 void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t)
@@ -249,15 +234,27 @@ bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error, st
     return ok;
 }
 
+bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out)
+{
+    struct label *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
+    for (size_t i = 0; i < texts.n; i++) {
+        struct str text = texts.v[i];
+        size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':'), at = equals < colon ? equals : colon;
+        if (at == STR_NPOS)
+            return err_set(&c->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
+        v[i] = (struct label){ str_sub(text, 0, at), str_from(text, at + 1) };
+    }
+    *out = (struct labels){ v, texts.n };
+    return true;
+}
+
 bool ctl_parse_time(struct str s, struct go_time *t, struct err *err)
 {
     return go_time_parse(GO_TIME_RFC3339, s, NULL, t, err);
 }
 
-bool ctl_read_file(struct str path, struct buf *out, struct err *err)
+static bool read_standard_input(struct buf *out, struct err *err)
 {
-    if (!str_eq(path, STR("-")) && !str_eq(path, STR("/dev/stdin")))
-        return fs_read_file(fs_posix(), path, INPUT_BYTES_MAX, out, err);
     char piece[65536];
     for (;;) {
         ssize_t n = read(0, piece, sizeof piece);
@@ -269,6 +266,15 @@ bool ctl_read_file(struct str path, struct buf *out, struct err *err)
             return err_set(err, ERR_LIMIT, "read /dev/stdin: more than %zu bytes", INPUT_BYTES_MAX);
         buf_append(out, piece, (size_t)n);
     }
+}
+
+bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err)
+{
+    struct buf text = { 0 };
+    bool is_input = str_eq(path, STR("-")) || str_eq(path, STR("/dev/stdin"));
+    bool ok = is_input ? read_standard_input(&text, err) : fs_read_file(fs_posix(), path, INPUT_BYTES_MAX, &text, err);
+    *out = arena_str_take(c->arena, &text);
+    return ok;
 }
 
 /* ---- the frame ---- */
@@ -370,16 +376,9 @@ static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
     }
     const struct command *leaf = command_line_leaf(&line);
     const char *essay = c->program == &promtool_program ? promtool_essay : amtool_essay;
-    if (line.help_man)
-        command_line_man(&line, c->name, essay, &c->out);
-    else if (line.help_long)
-        command_line_help_long(&line, c->name, essay, &c->out);
-    else if (line.help || !leaf || !leaf->run)
-        command_line_help(&line, c->name, essay, &c->out);
-    else if (!read_features(c))
-        return 1;
-    else
-        return leaf->run(c);
+    if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run)
+        return read_features(c) ? leaf->run(c) : 1;
+    command_line_help(&line, c->name, essay, &c->out);
     return 0;
 }
 

@@ -104,7 +104,8 @@ int ctl_main(int argc, char **argv, const char *commit); /* commit: of this buil
 
 /* Always 1, so that `return ctl_fail(c)` reads well; the text is in c->err. */
 int ctl_fail(struct ctl *c);
-struct wire_time ctl_now(void);
+int ctl_refuse(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3); /* sets it, too */
+int ctl_fail_in(struct ctl *c, const char *what);                       /* puts that before it */
 
 /* ---- the screen (terminal.c) ---- */
 
@@ -131,7 +132,10 @@ struct ctl_table {
 };
 void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns);
 void ctl_table_cell(struct ctl_table *t, struct str s); /* copied; row by row */
+void ctl_table_take(struct ctl_table *t, struct buf *b); /* the same; b is empty then */
 void ctl_table_write(const struct ctl_table *t, struct buf *out);
+/* As promtool's: a column is `gap` bytes wider than its widest cell and `least` at least; those from `padded` on are not padded. */
+void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded, struct buf *out);
 struct str ctl_one_line(struct arena *a, struct str s); /* control characters as blanks */
 /* Shortens cells from the last column on, until a line has at most `width` runes; the first `whole` columns stay as they are.
  * False: that was not enough. */
@@ -141,14 +145,13 @@ size_t ctl_terminal_columns(const struct ctl *c);
 
 /* ---- the API of a server (client.c) ---- */
 
+struct ctl_member;
 struct ctl_answer {
     int status;
     struct str body; /* in the arena */
 };
-/* One request to /api/v2<path>. False: no answer came, err has Go's words. */
-MUST_CHECK bool ctl_api(struct ctl *c, const char *method, struct str path, struct str body, struct ctl_answer *answer);
-/* Several at a time: a request that has begun is done after some ctl_api_wait(), which returns when one or more are. The
- * client must be connected, the body must stay. */
+/* Requests to /api/v2<path>, several at a time: one that has begun is done after some ctl_api_wait(), which returns when one or
+ * more are. The client must be connected, the body must stay. */
 struct ctl_request { /* in the arena */
     bool done, ok;
     struct ctl_answer answer; /* if ok */
@@ -163,11 +166,13 @@ MUST_CHECK bool ctl_answer_ok(const struct ctl_answer *answer, const char *metho
  * pattern, `operation` the generated client's name. */
 MUST_CHECK bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body, const char *shown,
                            const char *operation, struct str *answer);
-/* A GET of any URL path below the server's base, for promtool's queries. */
-MUST_CHECK bool ctl_get(struct ctl *c, struct str base_url, const char *method, struct str path_and_query, struct str form,
-                        struct ctl_answer *answer);
-MUST_CHECK bool ctl_post(struct ctl *c, struct str base_url, struct str path, struct str body, struct str content_type,
+/* GET /status, of which these members are read. */
+MUST_CHECK bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body);
+/* One request to any path of any server, for promtool's verbs. False: no answer came, err has Go's words. */
+MUST_CHECK bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path, struct str body, struct str content_type,
                          struct ctl_answer *answer);
+/* What it takes `server` for: with http:// before it, if it names no scheme; without a slash at the end. */
+struct str ctl_server_url(struct ctl *c, struct str server);
 /* Connects (--alertmanager.url, --http.config.file) and checks the version, if that has not been done. */
 MUST_CHECK bool ctl_connect(struct ctl *c);
 /* --timeout begins anew: for verbs that ask again and again. */
@@ -182,15 +187,26 @@ void ctl_client_free(struct ctl *c);
 
 /* A GET of a list from every --alertmanager.url (replicas.c), as one list: each item once, by its member `key`. What a replica lacks
  * or says of another state is named on stderr, and who does not answer. With one URL it is ctl_api_ok(). */
-MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation, struct str key,
-                                 struct str *body);
+MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation, const char *key, struct str *body);
+
+/* ---- JSON objects (members.c) ---- */
+
+/* Where a member goes that is wanted: one of the pointers is set. A list of these ends with a zeroed one. */
+struct ctl_member {
+    const char *path; /* "comment", "status.state" */
+    struct str *text, *raw;
+    bool *flag;
+    struct go_time *time;  /* keeps the zone that it was written in: the API of older servers shows the sender's */
+    struct labels *labels; /* in their order, empty ones too */
+    void (*each)(struct json_reader *r, void *arg); /* reads an element of an array */
+    void *arg;
+};
+/* Other members are skipped. False: the reader has failed. */
+bool ctl_read_object(struct json_reader *r, const struct ctl_member *members);
+/* Of a text that is one object. */
+bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members, struct err *err);
 
 /* ---- shared by verbs ---- */
-
-/* Times keep the zone that they were written in: the API of older servers shows the sender's. */
-MUST_CHECK bool ctl_read_time(struct json_reader *r, struct go_time *t);
-/* A string member of an object; the others are skipped. */
-MUST_CHECK bool ctl_read_member(struct json_reader *r, struct str wanted, struct str *value);
 void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t); /* three decimals, its own zone */
 #define CTL_DATE_FORMAT "2006-01-02 15:04:05 MST"
 /* --date.format applied to a time; "relative", and the default on a terminal, gives "2h5m ago" or "in 3d". */
@@ -201,45 +217,45 @@ struct str_list ctl_matcher_texts(struct ctl *c);
 MUST_CHECK bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *out);
 /* RFC 3339 with Go's error text. */
 MUST_CHECK bool ctl_parse_time(struct str s, struct go_time *t, struct err *err);
-MUST_CHECK bool ctl_read_file(struct str path, struct buf *out, struct err *err); /* "-" and /dev/stdin are stdin */
-/* Of a flag's "key=value" or "key:value"; STR_NPOS if it is neither. */
-size_t ctl_key_bytes(struct str text);
+MUST_CHECK bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err); /* in the arena; "-" and /dev/stdin are stdin */
+/* Flags of the form "key=value" or "key:value", in their order. */
+MUST_CHECK bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out);
 /* k=v pairs as matchers of kind =. */
 MUST_CHECK bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error, struct labels *out);
 
-int ctl_alert_query(void *program);
-int ctl_alert_add(void *program);
-int ctl_alert_watch(void *program);
-int ctl_alert_why(void *program);
-int ctl_alert_ack(void *program);
-int ctl_silence_query(void *program);
-int ctl_silence_add(void *program);
-int ctl_silence_expire(void *program);
-int ctl_silence_update(void *program);
-int ctl_silence_import(void *program);
-int ctl_check_config(void *program);
-int ctl_config_show(void *program);
-int ctl_routes_show(void *program);
-int ctl_routes_test(void *program);
-int ctl_config_diff(void *program);
-int ctl_cluster_show(void *program);
-int ctl_cluster_watch(void *program);
-int ctl_listen(void *program);
-int ctl_bucket_ls(void *program);
-int ctl_bucket_mark(void *program);
-int ctl_template_render(void *program);
-int ctl_tsdb_list(void *program);
-int ctl_tsdb_dump(void *program);
-int ctl_tsdb_dump_openmetrics(void *program);
-int ctl_tsdb_analyze(void *program);
-int ctl_tsdb_create_blocks(void *program);
-int ctl_tsdb_bench_write(void *program);
+int ctl_alert_query(struct ctl *c);
+int ctl_alert_add(struct ctl *c);
+int ctl_alert_watch(struct ctl *c);
+int ctl_alert_why(struct ctl *c);
+int ctl_alert_ack(struct ctl *c);
+int ctl_silence_query(struct ctl *c);
+int ctl_silence_add(struct ctl *c);
+int ctl_silence_expire(struct ctl *c);
+int ctl_silence_update(struct ctl *c);
+int ctl_silence_import(struct ctl *c);
+int ctl_check_config(struct ctl *c);
+int ctl_config_show(struct ctl *c);
+int ctl_routes_show(struct ctl *c);
+int ctl_routes_test(struct ctl *c);
+int ctl_config_diff(struct ctl *c);
+int ctl_cluster_show(struct ctl *c);
+int ctl_cluster_watch(struct ctl *c);
+int ctl_listen(struct ctl *c);
+int ctl_bucket_ls(struct ctl *c);
+int ctl_bucket_mark(struct ctl *c);
+int ctl_template_render(struct ctl *c);
+int ctl_tsdb_list(struct ctl *c);
+int ctl_tsdb_dump(struct ctl *c);
+int ctl_tsdb_dump_openmetrics(struct ctl *c);
+int ctl_tsdb_analyze(struct ctl *c);
+int ctl_tsdb_create_blocks(struct ctl *c);
+int ctl_tsdb_bench_write(struct ctl *c);
 
-int ctl_query_instant(void *program); /* promql_cmd.c */
-int ctl_query_range(void *program);
-int ctl_query_series(void *program);
-int ctl_query_labels(void *program);
-int ctl_test_promql(void *program);
+int ctl_query_instant(struct ctl *c); /* promql_cmd.c */
+int ctl_query_range(struct ctl *c);
+int ctl_query_series(struct ctl *c);
+int ctl_query_labels(struct ctl *c);
+int ctl_test_promql(struct ctl *c);
 
 /* By the name that the program is called: amtool's verbs, promtool's, or both. */
 extern const struct command amtool_program;   /* commands.c */

@@ -5,10 +5,9 @@
 #include "ctl/ctl.h"
 
 #include "dispatch/route.h"
+#include "io/fs_posix.h"
 #include "json/writer.h"
 #include "model/duration.h"
-
-#include <stdlib.h>
 
 #define EXIT_SAME    0
 #define EXIT_DIFFERS 1
@@ -30,25 +29,12 @@ struct difference {
 
 static bool open_side(struct ctl *c, struct side *s, struct config *config)
 {
-    const struct route_env env = { 0 };
     s->config = config;
-    if (!config)
-        return false;
-    if (!config->route)
-        return err_set(&c->err, ERR_INVALID, "no routes provided");
-    s->tree = route_tree_new(config->route, &env, &c->err);
+    s->tree = ctl_routes_of(c, config);
     if (!s->tree)
         return false;
     s->matched = arena_alloc_array(c->arena, route_tree_count(s->tree), sizeof *s->matched);
     return true;
-}
-
-static void close_side(struct side *s)
-{
-    if (s->tree)
-        route_tree_release(s->tree);
-    if (s->config)
-        config_release(s->config);
 }
 
 static void write_settings(struct buf *out, const struct route *r)
@@ -57,11 +43,8 @@ static void write_settings(struct buf *out, const struct route *r)
     buf_c(out, " (by ");
     if (r->group_by_all)
         buf_c(out, "...");
-    for (size_t i = 0; i < r->group_by_count; i++) {
-        if (i)
-            buf_byte(out, ',');
-        buf_str(out, r->group_by[i]);
-    }
+    for (size_t i = 0; i < r->group_by_count; i++)
+        buf_printf(out, "%s%.*s", i ? "," : "", STR_ARG(r->group_by[i]));
     buf_c(out, " wait ");
     duration_write(out, r->group_wait_ms);
     buf_c(out, " interval ");
@@ -110,7 +93,7 @@ static bool compare(struct ctl *c, struct side sides[2], const struct shown_aler
         if (str_eq(now, then))
             return false;
     }
-    *d = (struct difference){ .alert = a->raw, .text = alerts_map_text(c, a->labels), .shown = { now, then } };
+    *d = (struct difference){ .alert = a->raw, .text = alerts_map_text(c->arena, a->labels), .shown = { now, then } };
     d->receivers[0] = side_receivers(c, &sides[0]);
     d->receivers[1] = side_receivers(c, &sides[1]);
     return true;
@@ -178,14 +161,15 @@ static bool diff(struct ctl *c, struct side sides[2], size_t *different)
     return true;
 }
 
-int ctl_config_diff(void *program)
+int ctl_config_diff(struct ctl *c)
 {
-    struct ctl *c = program;
     struct side sides[2] = { { .count = 0 }, { .count = 0 } };
     size_t different = 0;
-    bool ok = open_side(c, &sides[1], ctl_load_config_file(c, c->f.import_file, NULL, &c->err)) &&
+    bool ok = open_side(c, &sides[1], ctl_load_config_file(c, (struct config_options){ .path = c->f.import_file, .fs = fs_posix() }, NULL, &c->err)) &&
               open_side(c, &sides[0], ctl_load_running_config(c)) && diff(c, sides, &different);
-    close_side(&sides[0]);
-    close_side(&sides[1]);
+    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
+        route_tree_release(sides[i].tree);
+        config_release(sides[i].config);
+    }
     return !ok ? EXIT_TROUBLE : different ? EXIT_DIFFERS : EXIT_SAME;
 }

@@ -62,40 +62,6 @@ static bool parse_decimal(struct str value, double *v)
     return num_parse_f64(str_of(digits, n), v, NULL);
 }
 
-static bool set_number(const struct flag *f, struct str value, char *field, struct err *err)
-{
-    struct err cause = { 0 };
-    double decimal;
-    switch (f->kind) {
-    case FLAG_I64: /* as a decimal: upstream's own default of a limit is 5e7 */
-        if (!parse_decimal(value, &decimal) || isnan(decimal))
-            return err_set(err, ERR_INVALID, "strconv.ParseFloat: parsing \"%.*s\": invalid syntax", STR_ARG(value));
-        *(int64_t *)(void *)field = decimal >= 9.2e18 ? INT64_MAX : decimal <= -9.2e18 ? INT64_MIN : (int64_t)decimal;
-        return true;
-    case FLAG_F64:
-        if (parse_decimal(value, (double *)(void *)field))
-            return true;
-        return err_set(err, ERR_INVALID, "strconv.ParseFloat: parsing \"%.*s\": invalid syntax", STR_ARG(value));
-    case FLAG_GO_DURATION:
-        return flag_duration_parse(value, (int64_t *)(void *)field, err);
-    case FLAG_PROM_DURATION:
-        if (duration_parse(value, (int64_t *)(void *)field, &cause))
-            return true;
-        *err = cause;
-        return false;
-    case FLAG_BYTES:
-        return size_parse(value, (int64_t *)(void *)field, err);
-    case FLAG_BOOL:
-    case FLAG_STR:
-    case FLAG_STRS:
-    case FLAG_ENUM:
-    case FLAG_EXISTING_FILE:
-        break;
-    }
-    ASSERT(!"a flag kind without a reader");
-    return false;
-}
-
 static bool choose(const struct flag *f, struct str value, struct str *chosen, struct err *err)
 {
     struct str rest = str_c(f->choices);
@@ -115,44 +81,69 @@ static bool check_file(struct command_line *cl, struct str path, struct err *err
     return !S_ISDIR(st.st_mode) || err_set(err, ERR_INVALID, "'%.*s' is a directory", STR_ARG(path));
 }
 
+static bool bad_syntax(const char *of, struct str value, struct err *err)
+{
+    return err_set(err, ERR_INVALID, "strconv.Parse%s: parsing \"%.*s\": invalid syntax", of, STR_ARG(value));
+}
+
 static bool set_value(struct command_line *cl, const struct flag *f, struct str value, struct err *err)
 {
-    char *field = (char *)cl->values + f->offset;
+    void *field = (char *)cl->values + f->offset;
+    double decimal;
     switch (f->kind) {
     case FLAG_BOOL:
-        return num_parse_bool(value, (bool *)(void *)field) ||
-               err_set(err, ERR_INVALID, "strconv.ParseBool: parsing \"%.*s\": invalid syntax", STR_ARG(value));
+        return num_parse_bool(value, field) || bad_syntax("Bool", value, err);
     case FLAG_STR:
-        *(struct str *)(void *)field = value;
-        return true;
+    case FLAG_EXISTING_FILE:
+        *(struct str *)field = value;
+        return f->kind == FLAG_STR || check_file(cl, value, err);
     case FLAG_STRS:
-        list_add(cl->arena, (struct str_list *)(void *)field, value);
+        list_add(cl->arena, field, value);
         return true;
     case FLAG_ENUM:
-        return choose(f, value, (struct str *)(void *)field, err);
-    case FLAG_EXISTING_FILE:
-        *(struct str *)(void *)field = value;
-        return check_file(cl, value, err);
-    case FLAG_I64:
+        return choose(f, value, field, err);
+    case FLAG_I64: /* as a decimal: upstream's own default of a limit is 5e7 */
+        if (!parse_decimal(value, &decimal) || isnan(decimal))
+            return bad_syntax("Float", value, err);
+        *(int64_t *)field = decimal >= 9.2e18 ? INT64_MAX : decimal <= -9.2e18 ? INT64_MIN : (int64_t)decimal;
+        return true;
     case FLAG_F64:
+        return parse_decimal(value, field) || bad_syntax("Float", value, err);
     case FLAG_GO_DURATION:
+        return flag_duration_parse(value, field, err);
     case FLAG_PROM_DURATION:
+        return duration_parse(value, field, err);
     case FLAG_BYTES:
-        return set_number(f, value, field, err);
+        return size_parse(value, field, err);
     }
     return false;
 }
 
-static const struct flag *find_flag(const struct command_line *cl, struct str name, char letter)
+const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name, char letter)
 {
-    for (size_t d = cl->depth; d-- > 0;) {
-        const struct command *c = cl->path[d];
-        for (size_t i = 0; i < c->flags_count; i++) {
-            const struct flag *f = &c->flags[i];
+    while (depth-- > 0) {
+        for (size_t i = 0; i < path[depth]->flags_count; i++) {
+            const struct flag *f = &path[depth]->flags[i];
             if (letter ? f->letter == letter : str_eq(str_c(f->name), name))
                 return f;
         }
     }
+    return NULL;
+}
+
+const struct command *command_child(const struct command *c, struct str name)
+{
+    for (size_t i = 0; i < c->commands_count; i++)
+        if (str_eq(str_c(c->commands[i].name), name))
+            return &c->commands[i];
+    return NULL;
+}
+
+const struct command *command_default(const struct command *c)
+{
+    for (size_t i = 0; i < c->commands_count; i++)
+        if (c->commands[i].is_default)
+            return &c->commands[i];
     return NULL;
 }
 
@@ -164,11 +155,11 @@ static bool note_given(struct parse *p, const struct flag *f)
     return true;
 }
 
-static bool next_value(struct parse *p, const char *shown, struct str *value)
+static bool next_value(struct parse *p, struct str flag, struct str *value)
 {
     struct tokens *t = &p->tokens;
     if (t->at >= t->n || (t->v[t->at][0] == '-' && t->v[t->at][1] && !t->flags_over))
-        return err_set(p->err, ERR_INVALID, "expected argument for flag '%s'", shown);
+        return err_set(p->err, ERR_INVALID, "expected argument for flag '%.*s'", STR_ARG(flag));
     *value = str_c(t->v[t->at++]);
     return true;
 }
@@ -186,14 +177,6 @@ static bool built_in(struct parse *p, struct str name)
     return what != NULL;
 }
 
-static const struct command *default_of(const struct command *c)
-{
-    for (size_t i = 0; i < c->commands_count; i++)
-        if (c->commands[i].is_default)
-            return &c->commands[i];
-    return NULL;
-}
-
 static void enter(struct parse *p, const struct command *c)
 {
     ASSERT(p->cl->depth < COMMAND_DEPTH_MAX);
@@ -204,15 +187,11 @@ static void enter(struct parse *p, const struct command *c)
 /* A flag that the commands so far do not have may be one of the command that is implied here: then that one is entered. */
 static const struct flag *find_flag_entering(struct parse *p, struct str name, char letter)
 {
-    const struct flag *f = find_flag(p->cl, name, letter);
-    const struct command *implied = default_of(current(p->cl));
+    const struct flag *f = command_flag(p->cl->path, p->cl->depth, name, letter);
+    const struct command *implied = command_default(current(p->cl));
     if (f || !implied || p->asks_help)
         return f;
-    for (size_t i = 0; i < implied->flags_count && !f; i++) {
-        const struct flag *one = &implied->flags[i];
-        if (letter ? one->letter == letter : str_eq(str_c(one->name), name))
-            f = one;
-    }
+    f = command_flag(&implied, 1, name, letter);
     if (f)
         enter(p, implied);
     return f;
@@ -229,14 +208,10 @@ static bool parse_long(struct parse *p, struct str token)
         value = str_from(body, eq + 1);
     }
     const struct flag *f = find_flag_entering(p, name, 0);
-    bool negated = false;
-    if (!f && str_starts(name, STR("no-"))) {
+    const bool negated = !f && str_starts(name, STR("no-"));
+    if (negated)
         f = find_flag_entering(p, str_from(name, 3), 0);
-        negated = f && f->kind == FLAG_BOOL;
-        if (!negated)
-            f = NULL;
-    }
-    if (!f)
+    if (!f || (negated && f->kind != FLAG_BOOL))
         return built_in(p, name) || err_set(p->err, ERR_INVALID, "unknown long flag '--%.*s'", STR_ARG(name));
     if (!note_given(p, f))
         return false;
@@ -244,11 +219,7 @@ static bool parse_long(struct parse *p, struct str token)
         /* It takes no value: what stands behind a = is a word of its own. */
         return set_value(p->cl, f, negated ? STR("false") : STR("true"), p->err) && (eq == STR_NPOS || parse_word(p, value));
     }
-    char shown[80];
-    snprintf(shown, sizeof shown, "--%.*s", STR_ARG(name));
-    if (eq == STR_NPOS && !next_value(p, shown, &value))
-        return false;
-    return set_value(p->cl, f, value, p->err);
+    return (eq != STR_NPOS || next_value(p, token, &value)) && set_value(p->cl, f, value, p->err);
 }
 
 static bool parse_letters(struct parse *p, struct str token)
@@ -271,10 +242,7 @@ static bool parse_letters(struct parse *p, struct str token)
             continue;
         }
         struct str value = str_from(token, i + 1);
-        char shown[3] = { '-', letter, 0 };
-        if (value.n == 0 && !next_value(p, shown, &value))
-            return false;
-        return set_value(p->cl, f, value, p->err);
+        return (value.n || next_value(p, str_of((char[]){ '-', letter }, 2), &value)) && set_value(p->cl, f, value, p->err);
     }
     return true;
 }
@@ -285,18 +253,10 @@ static void enter_named(struct parse *p, const struct command *c)
     p->cl->named_depth = p->cl->depth;
 }
 
-static const struct command *child_named(const struct command *c, struct str word)
-{
-    for (size_t i = 0; i < c->commands_count; i++)
-        if (str_eq(str_c(c->commands[i].name), word))
-            return &c->commands[i];
-    return NULL;
-}
-
 /* A word after `help`. */
 static bool parse_help_word(struct parse *p, struct str word)
 {
-    const struct command *c = current(p->cl), *named = child_named(c, word);
+    const struct command *c = current(p->cl), *named = command_child(c, word);
     if (named)
         enter_named(p, named);
     else if (p->cl->depth == 1 && str_eq(word, STR("help")))
@@ -311,7 +271,7 @@ static bool parse_word(struct parse *p, struct str word)
     if (p->asks_help)
         return parse_help_word(p, word);
     for (;;) {
-        const struct command *c = current(p->cl), *named = child_named(c, word);
+        const struct command *c = current(p->cl), *named = command_child(c, word);
         if (c->commands_count == 0)
             break;
         if (named) {
@@ -322,7 +282,7 @@ static bool parse_word(struct parse *p, struct str word)
             p->asks_help = p->cl->help = true;
             return true;
         }
-        const struct command *fallback = default_of(c);
+        const struct command *fallback = command_default(c);
         if (!fallback)
             return err_set(p->err, ERR_INVALID, "expected command but got \"%.*s\"", STR_ARG(word));
         enter(p, fallback);
@@ -456,7 +416,7 @@ bool command_line_parse(struct command_line *cl, const struct command *program, 
             return false;
     }
     const struct command *fallback;
-    while ((fallback = default_of(current(cl))) != NULL)
+    while ((fallback = command_default(current(cl))) != NULL)
         enter(&p, fallback);
     cl->nothing_named = cl->depth == 1 && program->commands_count;
     bool lenient = cl->help || cl->help_long || cl->help_man || cl->version || cl->nothing_named;

@@ -53,6 +53,7 @@ struct command_arg {
     size_t offset;
 };
 
+struct ctl;
 struct command {
     const char *name, *help;
     const struct flag *flags;
@@ -62,8 +63,7 @@ struct command {
     const struct command *commands; /* subcommands */
     size_t commands_count;
     bool is_default; /* of its parent */
-    bool hidden;
-    int (*run)(void *program); /* leaf: exit code */
+    int (*run)(struct ctl *c); /* leaf: exit code */
 };
 
 /* A default for a flag from elsewhere (amtool's config file): true and *value if it has one. */
@@ -93,14 +93,15 @@ MUST_CHECK bool command_line_parse(struct command_line *cl, const struct command
 bool command_line_given(const struct command_line *cl, struct str name);
 const struct command *command_line_leaf(const struct command_line *cl); /* NULL: a group without a default was named */
 
+/* In the tables; NULL: none. */
+const struct command *command_child(const struct command *c, struct str name);
+const struct command *command_default(const struct command *c);
+const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name, char letter); /* innermost; by letter, if not 0 */
+
 /* help.c. `name` is the program's, `essay` what it is: a sentence, then paragraphs; indented lines are kept as they are. All
  * are laid out as kingpin does it. */
-/* Of the command that was named. */
+/* Of the command that was named; of all commands, if the line has --help-long; with --help-man those as a page for man(1). */
 void command_line_help(const struct command_line *cl, const char *name, const char *essay, struct buf *out);
-/* Of all commands. */
-void command_line_help_long(const struct command_line *cl, const char *name, const char *essay, struct buf *out);
-/* The same as a page for man(1). */
-void command_line_man(const struct command_line *cl, const char *name, const char *essay, struct buf *out);
 /* What could stand in the place of the last of these words, one a line. */
 void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out);
 void command_line_completion_script(const char *name, bool zsh, struct buf *out);

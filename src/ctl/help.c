@@ -270,6 +270,13 @@ static void add_flag(struct rows *r, const struct flag *f, bool letters)
     buf_deinit(&left);
 }
 
+static void add_flags(struct rows *r, const struct command *c, bool letters)
+{
+    for (size_t i = 0; i < c->flags_count; i++)
+        if (!c->flags[i].hidden)
+            add_flag(r, &c->flags[i], letters);
+}
+
 static const struct flag help_flag = {
     .name = "help", .letter = 'h', .help = "Show context-sensitive help (also try --help-long and --help-man).",
 };
@@ -286,9 +293,7 @@ static void write_flags(const struct command_line *cl, size_t depth, struct buf 
     struct rows rows = { .widest = 0 };
     add_flag(&rows, &help_flag, true);
     for (size_t d = 0; d < depth; d++) {
-        for (size_t i = 0; i < cl->path[d]->flags_count; i++)
-            if (!cl->path[d]->flags[i].hidden)
-                add_flag(&rows, &cl->path[d]->flags[i], true);
+        add_flags(&rows, cl->path[d], true);
         if (d == 0)
             add_flag(&rows, &version_flag, true);
     }
@@ -313,8 +318,6 @@ static void list_commands(const struct command *c, struct buf *out, size_t depth
 {
     for (size_t i = 0; i < c->commands_count; i++) {
         const struct command *sub = &c->commands[i];
-        if (sub->hidden)
-            continue;
         buf_fill(out, ' ', 2 * depth);
         buf_printf(out, "%s%s", sub->name, sub->is_default ? "*" : "");
         summary(out, sub, false);
@@ -323,18 +326,13 @@ static void list_commands(const struct command *c, struct buf *out, size_t depth
     }
 }
 
-static void path_name(const struct command_line *cl, struct buf *out)
-{
-    for (size_t d = 1; d < cl->named_depth; d++)
-        buf_printf(out, "%s%s", d > 1 ? " " : "", cl->path[d]->name);
-}
-
-void command_line_help(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
+static void help_named(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
 {
     size_t depth = cl->named_depth;
     const struct command *c = cl->path[depth - 1];
     struct buf path = { 0 };
-    path_name(cl, &path);
+    for (size_t d = 1; d < depth; d++)
+        buf_printf(&path, "%s%s", d > 1 ? " " : "", cl->path[d]->name);
     buf_printf(out, "usage: %s%s%.*s", name, path.n ? " " : "", STR_ARG(buf_view(&path)));
     summary(out, c, depth == 1);
     buf_c(out, c->commands_count ? " <command> [<args> ...]\n" : "\n");
@@ -359,38 +357,39 @@ void command_line_help(const struct command_line *cl, const char *name, const ch
 
 /* ---- --help-long: every command with its text and flags ---- */
 
-static void write_long(const struct command *c, struct str path, struct buf *out)
+/* Each command that has none below it, with its whole name and what follows that. */
+static void each_leaf(const struct command *c, struct str path, void (*write)(const struct command *c, struct str usage, struct buf *out),
+                      struct buf *out)
 {
     for (size_t i = 0; i < c->commands_count; i++) {
         const struct command *sub = &c->commands[i];
         struct buf full = { 0 };
-        if (sub->hidden)
-            continue;
         buf_printf(&full, "%.*s%s%s", STR_ARG(path), path.n ? " " : "", sub->name);
         if (sub->commands_count) {
-            write_long(sub, buf_view(&full), out);
-            buf_deinit(&full);
-            continue;
+            each_leaf(sub, buf_view(&full), write, out);
+        } else {
+            summary(&full, sub, false);
+            write(sub, buf_view(&full), out);
         }
-        buf_str(out, buf_view(&full));
         buf_deinit(&full);
-        summary(out, sub, false);
-        buf_byte(out, '\n');
-        write_text(out, str_c(sub->help ? sub->help : ""), 4, HELP_WIDTH - 4);
-        buf_byte(out, '\n');
-        struct rows rows = { .widest = 0 };
-        bool letters = false;
-        for (size_t k = 0; k < sub->flags_count; k++)
-            letters = letters || (sub->flags[k].letter && !sub->flags[k].hidden);
-        for (size_t k = 0; k < sub->flags_count; k++)
-            if (!sub->flags[k].hidden)
-                add_flag(&rows, &sub->flags[k], letters);
-        rows_write(&rows, out, 4);
-        buf_byte(out, '\n');
     }
 }
 
-void command_line_help_long(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
+static void write_long(const struct command *c, struct str usage, struct buf *out)
+{
+    struct rows rows = { .widest = 0 };
+    bool letters = false;
+    buf_printf(out, "%.*s\n", STR_ARG(usage));
+    write_text(out, str_c(c->help), 4, HELP_WIDTH - 4);
+    buf_byte(out, '\n');
+    for (size_t k = 0; k < c->flags_count; k++)
+        letters = letters || (c->flags[k].letter && !c->flags[k].hidden);
+    add_flags(&rows, c, letters);
+    rows_write(&rows, out, 4);
+    buf_byte(out, '\n');
+}
+
+static void help_long(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
 {
     const struct command *program = cl->path[0];
     buf_printf(out, "usage: %s", name);
@@ -400,7 +399,7 @@ void command_line_help_long(const struct command_line *cl, const char *name, con
     write_flags(cl, 1, out);
     if (program->commands_count) {
         buf_c(out, "\nCommands:\nhelp [<command>...]\n    Show help.\n\n\n");
-        write_long(program, STR_EMPTY, out);
+        each_leaf(program, STR_EMPTY, write_long, out);
     }
     buf_byte(out, '\n');
 }
@@ -469,35 +468,24 @@ static void man_flag(struct buf *out, const struct flag *f)
     buf_deinit(&shape);
 }
 
-static void man_commands(struct buf *out, const struct command *c, struct str path)
+static void man_flags(struct buf *out, const struct command *c)
 {
-    for (size_t i = 0; i < c->commands_count; i++) {
-        const struct command *sub = &c->commands[i];
-        if (sub->hidden)
-            continue;
-        struct buf head = { 0 }, full = { 0 };
-        buf_printf(&full, "%.*s%s%s", STR_ARG(path), path.n ? " " : "", sub->name);
-        if (sub->commands_count) {
-            man_commands(out, sub, buf_view(&full));
-        } else {
-            buf_str(&head, buf_view(&full));
-            summary(&head, sub, false);
-            buf_c(out, ".SS \"");
-            for (size_t k = 0; k < head.n; k++)
-                if (head.p[k] != '"')
-                    roff(out, str_of(&head.p[k], 1), false);
-            buf_c(out, "\"\n");
-            roff_document(out, str_c(sub->help ? sub->help : ""));
-            for (size_t k = 0; k < sub->flags_count; k++)
-                if (!sub->flags[k].hidden)
-                    man_flag(out, &sub->flags[k]);
-        }
-        buf_deinit(&head);
-        buf_deinit(&full);
-    }
+    for (size_t i = 0; i < c->flags_count; i++)
+        if (!c->flags[i].hidden)
+            man_flag(out, &c->flags[i]);
 }
 
-void command_line_man(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
+static void man_command(const struct command *c, struct str usage, struct buf *out)
+{
+    buf_c(out, ".SS \"");
+    for (struct str piece; str_split(&usage, '"', &piece);)
+        roff(out, piece, false);
+    buf_c(out, "\"\n");
+    roff_document(out, str_c(c->help));
+    man_flags(out, c);
+}
+
+static void help_man(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
 {
     const struct command *program = cl->path[0];
     size_t sentence = str_find(str_c(essay), STR(".\n"));
@@ -516,14 +504,17 @@ void command_line_man(const struct command_line *cl, const char *name, const cha
     roff_document(out, str_c(essay));
     buf_c(out, ".SH OPTIONS\n");
     man_flag(out, &help_flag);
-    for (size_t i = 0; i < program->flags_count; i++)
-        if (!program->flags[i].hidden)
-            man_flag(out, &program->flags[i]);
+    man_flags(out, program);
     man_flag(out, &version_flag);
     if (program->commands_count) {
         buf_c(out, ".SH COMMANDS\n");
-        man_commands(out, program, STR_EMPTY);
+        each_leaf(program, STR_EMPTY, man_command, out);
     }
+}
+
+void command_line_help(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
+{
+    (cl->help_man ? help_man : cl->help_long ? help_long : help_named)(cl, name, essay, out);
 }
 
 /* ---- completion ---- */
@@ -537,30 +528,9 @@ static void offer_flags(const struct command *c, struct buf *out)
 
 static const struct flag *flag_on_path(const struct command *const *path, size_t depth, struct str token)
 {
-    for (size_t d = depth; d-- > 0;)
-        for (size_t i = 0; i < path[d]->flags_count; i++) {
-            const struct flag *f = &path[d]->flags[i];
-            bool is_long = str_starts(token, STR("--")) && str_eq(str_from(token, 2), str_c(f->name));
-            if (is_long || (f->letter && token.n == 2 && token.p[0] == '-' && token.p[1] == f->letter))
-                return f;
-        }
-    return NULL;
-}
-
-static const struct command *subcommand(const struct command *c, struct str word)
-{
-    for (size_t i = 0; i < c->commands_count; i++)
-        if (str_eq(str_c(c->commands[i].name), word))
-            return &c->commands[i];
-    return NULL;
-}
-
-static const struct command *default_child(const struct command *c)
-{
-    for (size_t i = 0; i < c->commands_count; i++)
-        if (c->commands[i].is_default)
-            return &c->commands[i];
-    return NULL;
+    if (str_starts(token, STR("--")))
+        return command_flag(path, depth, str_from(token, 2), 0);
+    return token.n == 2 && token.p[0] == '-' ? command_flag(path, depth, STR_EMPTY, token.p[1]) : NULL;
 }
 
 void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out)
@@ -570,7 +540,7 @@ void command_line_complete(const struct command *program, int argc, char **argv,
     struct str last = argc > 0 ? str_c(argv[argc - 1]) : STR_EMPTY;
     struct str before = argc > 1 ? str_c(argv[argc - 2]) : STR_EMPTY;
     for (int i = 0; i < argc; i++) {
-        const struct command *sub = subcommand(path[depth - 1], str_c(argv[i]));
+        const struct command *sub = command_child(path[depth - 1], str_c(argv[i]));
         if (sub && depth < COMMAND_DEPTH_MAX)
             path[depth++] = sub;
     }
@@ -582,7 +552,7 @@ void command_line_complete(const struct command *program, int argc, char **argv,
         return;
     }
     if (str_starts(last, STR("-"))) {
-        const struct command *implied = default_child(path[depth - 1]);
+        const struct command *implied = command_default(path[depth - 1]);
         if (implied)
             offer_flags(implied, out);
         for (size_t d = depth; d-- > 0;)
@@ -594,8 +564,7 @@ void command_line_complete(const struct command *program, int argc, char **argv,
     if (depth == 1 && c->commands_count)
         buf_c(out, "help\n");
     for (size_t i = 0; i < c->commands_count; i++)
-        if (!c->commands[i].hidden)
-            buf_printf(out, "%s\n", c->commands[i].name);
+        buf_printf(out, "%s\n", c->commands[i].name);
 }
 
 /* What bash and zsh evaluate, with % for the program's name. Where nothing is offered, files are completed. */

@@ -19,20 +19,18 @@
 
 /* ---- test promql ---- */
 
-int ctl_test_promql(void *program)
+int ctl_test_promql(struct ctl *c)
 {
-    struct ctl *c = program;
     bool all = true;
     for (size_t i = 0; i < c->f.test_files.n; i++) {
         struct str path = c->f.test_files.v[i];
-        struct buf text = { 0 }, report = { 0 };
+        struct str text;
+        struct buf report = { 0 };
         struct testscript_counts counts = { 0 };
         struct err err = { 0 };
-        if (!ctl_read_file(path, &text, &c->err)) {
-            buf_deinit(&text);
+        if (!ctl_read_file(c, path, &text, &c->err))
             return ctl_fail(c);
-        }
-        bool ran = testscript_run(buf_view(&text), &report, &counts, &err);
+        bool ran = testscript_run(text, &report, &counts, &err);
         struct str rest = buf_view(&report), line;
         while (rest.n && str_split(&rest, '\n', &line))
             if (line.n)
@@ -42,7 +40,6 @@ int ctl_test_promql(void *program)
         buf_printf(&c->out, "%.*s: %zu passed, %zu failed%s\n", STR_ARG(path), counts.passed, counts.failed,
                    ran ? "" : ", not read to its end");
         all &= ran && counts.failed == 0;
-        buf_deinit(&text);
         buf_deinit(&report);
     }
     return all ? 0 : 1;
@@ -66,34 +63,23 @@ bool promtool_parse_time(struct str s, wall_ms *ms, struct err *err)
     return err_set(err, ERR_INVALID, "cannot parse %s to a valid timestamp", bind_quote(s).text);
 }
 
-static bool parse_time(struct ctl *c, struct str s, const char *what, wall_ms fallback, wall_ms *ms)
+bool promtool_flag_time(struct ctl *c, struct str s, const char *what, wall_ms *t)
 {
-    *ms = fallback;
-    return s.n == 0 || promtool_parse_time(s, ms, &c->err) || err_wrap(&c->err, "error parsing %s time", what);
+    return s.n == 0 || promtool_parse_time(s, t, &c->err) || err_wrap(&c->err, "error parsing %s time", what);
 }
 
-struct query {
-    struct str server, text; /* server empty: the data directory */
-    bool is_range;
-    wall_ms start, end;
-    int64_t step_ms;
-};
-
 /* <server> <expr>, or <expr> alone with a data directory. */
-static bool read_arguments(struct ctl *c, const char *second, struct query *q)
+static bool read_arguments(struct ctl *c, const char *second, struct promtool_range *q)
 {
     const struct str_list *args = &c->f.queries;
     size_t want = c->f.tsdb_path.n ? 1 : 2;
-    *q = (struct query){ .is_range = false };
     c->misused = args->n != want;
     if (args->n < want)
         return err_set(&c->err, ERR_INVALID, "required argument '%s' not provided", args->n + 1 == want ? second : "server");
     if (args->n > want)
         return err_set(&c->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args->v[want]));
     q->server = want == 2 ? args->v[0] : STR_EMPTY;
-    q->text = args->v[want - 1];
-    if (want == 2 && !str_contains(q->server, STR("://")))
-        q->server = arena_printf(c->arena, "http://%.*s", STR_ARG(q->server));
+    q->expr = args->v[want - 1];
     return true;
 }
 
@@ -157,10 +143,8 @@ static void json_result(struct buf *out, const struct promql_result *r)
         buf_byte(out, ',');
         if (r->type == PROMQL_SCALAR)
             promql_write_value(&value, r->scalar);
-        else
-            buf_str(&value, r->string);
         json_writer_init(&w, out);
-        jw_str(&w, buf_view(&value));
+        jw_str(&w, r->type == PROMQL_SCALAR ? buf_view(&value) : r->string);
         buf_deinit(&value);
     }
     for (size_t i = 0; i < r->n; i++) {
@@ -187,17 +171,18 @@ static bool open_directory(struct ctl *c, struct tsdb **db)
     return tsdb_open(&o, clock_wall_ms(), db, &c->err);
 }
 
-static bool query_directory(struct ctl *c, const struct query *q)
+/* Without a step: instant. */
+static bool query_directory(struct ctl *c, const struct promtool_range *q)
 {
     struct tsdb *db;
     struct promql_result *r = NULL;
-    struct promql_expr *e = promql_parse(q->text, FEATURES, &c->err);
+    struct promql_expr *e = promql_parse(q->expr, FEATURES, &c->err);
     if (!e)
         return false;
     bool ok = open_directory(c, &db);
     if (ok) {
         const struct promql_run run = { .storage = tsdb_storage(db), .start_ms = q->start, .end_ms = q->end, .step_ms = q->step_ms,
-                                        .is_range = q->is_range, .features = FEATURES };
+                                        .is_range = q->step_ms > 0, .features = FEATURES };
         struct buf json = { 0 };
         ok = promql_run(e, &run, &r, &c->err);
         if (ok)
@@ -213,80 +198,55 @@ static bool query_directory(struct ctl *c, const struct query *q)
 
 /* ---- a server ---- */
 
-static void form_add(struct ctl *c, struct str *form, const char *name, struct str value)
+/* All but letters, digits and the bytes of `plain` in hex. */
+static void write_escaped(struct buf *b, struct str s, struct str plain)
 {
-    struct buf b = { 0 };
-    buf_str(&b, *form);
-    buf_printf(&b, "%s%s=", form->n ? "&" : "", name);
-    for (size_t i = 0; i < value.n; i++) {
-        unsigned char ch = (unsigned char)value.p[i];
-        if (ascii_is_alnum(value.p[i]) || ch == '_' || ch == '.')
-            buf_byte(&b, value.p[i]);
+    for (size_t i = 0; i < s.n; i++) {
+        if (ascii_is_alnum(s.p[i]) || str_find_byte(plain, s.p[i]) != STR_NPOS)
+            buf_byte(b, s.p[i]);
         else
-            buf_printf(&b, "%%%02X", (unsigned)ch);
+            buf_printf(b, "%%%02X", (unsigned)(unsigned char)s.p[i]);
     }
-    *form = arena_str_take(c->arena, &b);
-}
-static void form_add_time(struct ctl *c, struct str *form, const char *name, wall_ms t)
-{
-    struct buf b = { 0 };
-    num_write_f64(&b, (double)t / 1000, 'f', 3);
-    form_add(c, form, name, buf_view(&b));
-    buf_deinit(&b);
 }
 
-struct answer {
-    struct str status, error_type, error, result_type;
-    struct str result; /* raw JSON of data.result, or of data if that is a list */
-};
-static bool read_answer(struct ctl *c, struct str body, struct answer *a)
+static void form_add(struct buf *form, const char *name, struct str value)
 {
-    struct json_reader r;
-    struct str key;
-    *a = (struct answer){ .status = STR_EMPTY };
-    json_reader_init(&r, body, c->arena);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
-        if (str_eq(key, STR("status")))
-            jr_str(&r, &a->status);
-        else if (str_eq(key, STR("errorType")))
-            jr_str(&r, &a->error_type);
-        else if (str_eq(key, STR("error")))
-            jr_str(&r, &a->error);
-        else if (str_eq(key, STR("data")) && jr_peek(&r) == JR_ARRAY)
-            jr_raw(&r, &a->result);
-        else if (str_eq(key, STR("data")) && jr_peek(&r) == JR_OBJECT) {
-            jr_object(&r);
-            while (jr_member(&r, &key)) {
-                if (str_eq(key, STR("resultType")))
-                    jr_str(&r, &a->result_type);
-                else if (str_eq(key, STR("result")))
-                    jr_raw(&r, &a->result);
-                else
-                    jr_skip(&r);
-            }
-        } else {
-            jr_skip(&r);
-        }
-    }
-    if (!jr_finish(&r, &c->err))
+    buf_printf(form, "%s%s=", form->n ? "&" : "", name);
+    write_escaped(form, value, STR("_."));
+}
+static void form_add_time(struct buf *form, const char *name, wall_ms t)
+{
+    form_add(form, name, STR_EMPTY);
+    num_write_f64(form, (double)t / 1000, 'f', 3);
+}
+
+static bool read_answer(struct ctl *c, struct str body, struct promtool_answer *a)
+{
+    struct str status = STR_EMPTY, error_type = STR_EMPTY, error = STR_EMPTY, data = STR_EMPTY;
+    const struct ctl_member whole[] = {
+        { "status", .text = &status }, { "errorType", .text = &error_type }, { "error", .text = &error }, { "data", .raw = &data }, { 0 },
+    };
+    const struct ctl_member of_query[] = { { "data.resultType", .text = &a->result_type }, { "data.result", .raw = &a->result }, { 0 } };
+    if (!ctl_read_json(c->arena, body, whole, &c->err) || (str_starts(data, STR("{")) && !ctl_read_json(c->arena, body, of_query, &c->err)))
         return err_wrap(&c->err, "bad_response");
-    return str_eq(a->status, STR("success")) ||
-           err_set(&c->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(a->error_type), STR_ARG(a->error));
+    if (str_starts(data, STR("[")))
+        a->result = data;
+    return str_eq(status, STR("success")) || err_set(&c->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
 }
 
-/* A form that a proxy does not let through as a POST is tried as a GET. */
-static bool ask(struct ctl *c, const struct query *q, const char *method, struct str path, struct str form, struct answer *a)
+/* Takes the form over. One that a proxy does not let through as a POST is tried as a GET. */
+static bool ask(struct ctl *c, struct str server, const char *method, struct str path, struct buf *taken, struct promtool_answer *a)
 {
-    const struct str with_form[] = { path, form.n ? STR("?") : STR_EMPTY, form };
+    const struct str form = arena_str_take(c->arena, taken), with_form[] = { path, form.n ? STR("?") : STR_EMPTY, form };
     struct ctl_answer got;
     bool post = method[0] == 'P';
+    *a = (struct promtool_answer){ STR_EMPTY, STR_EMPTY };
     if (!command_line_given(c->line, STR("timeout")))
         c->f.timeout_ns = TIMEOUT_NS;
-    if (post && !ctl_get(c, q->server, method, path, form, &got))
+    if (post && !ctl_http(c, method, server, path, form, STR("application/x-www-form-urlencoded"), &got))
         return false;
     if ((!post || got.status == 403 || got.status == 405 || got.status == 501) &&
-        !ctl_get(c, q->server, "GET", arena_concat(c->arena, with_form, ARRAY_LEN(with_form)), STR_EMPTY, &got))
+        !ctl_http(c, "GET", server, arena_concat(c->arena, with_form, ARRAY_LEN(with_form)), STR_EMPTY, STR_EMPTY, &got))
         return false;
     if (got.status / 100 == 2 || got.status == 400 || got.status == 422)
         return read_answer(c, got.body, a);
@@ -297,83 +257,60 @@ static bool ask(struct ctl *c, const struct query *q, const char *method, struct
                    got.status, got.body.n ? " (detail: " : "", STR_ARG(str_trim(got.body)), got.body.n ? ")" : "");
 }
 
-bool promtool_ask_instant(struct ctl *c, struct str server, struct str expr, wall_ms at, struct str *result)
+bool promtool_ask_instant(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a)
 {
-    const struct query query = { .server = server };
-    struct str form = STR_EMPTY;
-    struct answer a;
-    form_add(c, &form, "query", expr);
-    form_add_time(c, &form, "time", at);
-    bool ok = ask(c, &query, "POST", STR("/api/v1/query"), form, &a);
-    *result = ok ? a.result : STR_EMPTY;
-    return ok;
+    struct buf form = { 0 };
+    form_add(&form, "query", q->expr);
+    form_add_time(&form, "time", q->end);
+    return ask(c, q->server, "POST", STR("/api/v1/query"), &form, a);
 }
 
-bool promtool_ask_range(struct ctl *c, const struct promtool_range *q, struct str *result)
+bool promtool_ask_range(struct ctl *c, const struct promtool_range *q, struct promtool_answer *a)
 {
-    const struct query query = { .server = q->server };
-    struct str form = STR_EMPTY;
-    struct answer a;
-    form_add(c, &form, "query", q->expr);
-    form_add_time(c, &form, "start", q->start);
-    form_add_time(c, &form, "end", q->end);
-    form_add_time(c, &form, "step", q->step_ms);
-    bool ok = ask(c, &query, "POST", STR("/api/v1/query_range"), form, &a);
-    *result = ok ? a.result : STR_EMPTY;
-    return ok;
+    struct buf form = { 0 };
+    form_add(&form, "query", q->expr);
+    form_add_time(&form, "start", q->start);
+    form_add_time(&form, "end", q->end);
+    form_add_time(&form, "step", q->step_ms);
+    return ask(c, q->server, "POST", STR("/api/v1/query_range"), &form, a);
 }
 
 /* ---- the verbs ---- */
 
 static int ended(struct ctl *c, bool ok)
 {
-    if (ok)
-        return 0;
-    err_wrap(&c->err, "query error");
-    return ctl_fail(c);
+    return ok ? 0 : ctl_fail_in(c, "query error");
 }
 
-int ctl_query_instant(void *program)
+int ctl_query_instant(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct query q;
-    struct answer a;
-    struct str form = STR_EMPTY;
-    if (!read_arguments(c, "expr", &q) || !parse_time(c, c->f.query_time, "evaluation", clock_wall_ms(), &q.start))
+    struct promtool_range q = { .end = clock_wall_ms() };
+    struct promtool_answer a;
+    if (!read_arguments(c, "expr", &q) || !promtool_flag_time(c, c->f.query_time, "evaluation", &q.end))
         return ctl_fail(c);
-    q.end = q.start;
-    if (c->f.tsdb_path.n)
-        return ended(c, query_directory(c, &q));
-    form_add(c, &form, "query", q.text);
-    form_add_time(c, &form, "time", q.start);
-    return ended(c, ask(c, &q, "POST", STR("/api/v1/query"), form, &a) && print_result(c, a.result_type, a.result));
+    q.start = q.end;
+    return ended(c, c->f.tsdb_path.n ? query_directory(c, &q) : promtool_ask_instant(c, &q, &a) && print_result(c, a.result_type, a.result));
 }
 
-int ctl_query_range(void *program)
+int ctl_query_range(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct query q;
-    struct str result;
+    struct promtool_range q = { .end = clock_wall_ms() };
+    struct promtool_answer a;
     int64_t step_ns = 0;
     if (!read_arguments(c, "expr", &q) || (c->f.query_step.n && !flag_duration_parse(c->f.query_step, &step_ns, &c->err)) ||
-        !parse_time(c, c->f.query_end, "end", clock_wall_ms(), &q.end) ||
-        !parse_time(c, c->f.query_start, "start", q.end - 300000, &q.start))
+        !promtool_flag_time(c, c->f.query_end, "end", &q.end))
         return ctl_fail(c);
-    if (q.start >= q.end) {
-        err_set(&c->err, ERR_INVALID, "start time is not before end time");
+    q.start = q.end - 300000;
+    if (!promtool_flag_time(c, c->f.query_start, "start", &q.start))
         return ctl_fail(c);
-    }
-    q.is_range = true;
+    if (q.start >= q.end)
+        return ctl_refuse(c, "start time is not before end time");
     double seconds = floor((double)(q.end - q.start) / 1000 / 250);
     q.step_ms = step_ns ? step_ns / 1000000 : (int64_t)(seconds < 1 ? 1000 : seconds * 1000);
-    if (c->f.tsdb_path.n == 0) {
-        const struct promtool_range range = { .server = q.server, .expr = q.text, .start = q.start, .end = q.end, .step_ms = q.step_ms };
-        return ended(c, promtool_ask_range(c, &range, &result) && print_result(c, STR("matrix"), result));
-    }
-    if (q.step_ms <= 0 || (q.end - q.start) / q.step_ms > PROMQL_STEPS_MAX) {
-        err_set(&c->err, ERR_INVALID, "exceeded maximum resolution of 11,000 points per timeseries");
-        return ctl_fail(c);
-    }
+    if (c->f.tsdb_path.n == 0)
+        return ended(c, promtool_ask_range(c, &q, &a) && print_result(c, STR("matrix"), a.result));
+    if (q.step_ms <= 0 || (q.end - q.start) / q.step_ms > PROMQL_STEPS_MAX)
+        return ctl_refuse(c, "exceeded maximum resolution of 11,000 points per timeseries");
     return ended(c, query_directory(c, &q));
 }
 
@@ -400,133 +337,93 @@ static bool print_list(struct ctl *c, struct str list)
     return jr_finish(&r, &c->err);
 }
 
-static bool directory_series(struct ctl *c, const struct query *q, struct buf *json)
+typedef bool list_elements(struct ctl *c, const struct promtool_range *q, struct querier *querier, struct json_writer *w);
+
+static bool list_series(struct ctl *c, const struct promtool_range *q, struct querier *querier, struct json_writer *w)
 {
-    struct tsdb *db;
-    struct querier *querier;
-    struct arena a;
-    if (!open_directory(c, &db))
-        return false;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = storage_querier(tsdb_storage(db), &a, q->start, q->end, &querier, &c->err);
-    if (ok) {
-        bool first = true;
-        for (size_t i = 0; ok && i < c->f.matchers.n; i++) {
-            struct matchers ms;
-            struct series_set *set;
-            struct series *s;
-            ok = promql_parse_selector(&a, c->f.matchers.v[i], &ms, &c->err);
-            if (!ok)
-                break;
-            ok = querier_select(querier, &ms, NULL, &set, &c->err);
-            while (ok && (ok = series_set_next(set, &s, &c->err)) && s) {
-                buf_c(json, first ? "" : ",");
-                first = false;
-                json_labels(json, s->labels);
-            }
-            matchers_deinit(&ms);
-        }
-        querier_close(querier);
+    bool ok = true;
+    (void)q;
+    for (size_t i = 0; ok && i < c->f.matchers.n; i++) {
+        struct matchers ms;
+        struct series_set *set;
+        struct series *s;
+        if (!promql_parse_selector(c->arena, c->f.matchers.v[i], &ms, &c->err))
+            return false;
+        ok = querier_select(querier, &ms, NULL, &set, &c->err);
+        while (ok && (ok = series_set_next(set, &s, &c->err)) && s)
+            labels_write_json(w, s->labels);
+        matchers_deinit(&ms);
     }
-    arena_deinit(&a);
-    tsdb_close(db);
     return ok;
 }
 
-static bool directory_values(struct ctl *c, const struct query *q, struct buf *json)
+static bool list_values(struct ctl *c, const struct promtool_range *q, struct querier *querier, struct json_writer *w)
 {
-    struct tsdb *db;
-    struct querier *querier;
-    struct arena a;
     struct strs values = { 0 };
-    if (!open_directory(c, &db))
-        return false;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = storage_querier(tsdb_storage(db), &a, q->start, q->end, &querier, &c->err);
-    if (ok) {
-        ok = querier_label_values(querier, q->text, NULL, 0, &values, &c->err);
-        for (size_t i = 0; ok && i < values.n; i++) {
-            struct json_writer w;
-            buf_c(json, i ? "," : "");
-            json_writer_init(&w, json);
-            jw_str(&w, values.v[i]);
-        }
-        querier_close(querier);
-    }
-    arena_deinit(&a);
-    tsdb_close(db);
+    bool ok = querier_label_values(querier, q->expr, NULL, 0, &values, &c->err);
+    for (size_t i = 0; ok && i < values.n; i++)
+        jw_str(w, values.v[i]);
     return ok;
 }
 
-static bool list_times(struct ctl *c, struct query *q, struct str *form)
+static bool list_directory(struct ctl *c, const struct promtool_range *q, list_elements *elements)
 {
-    if (!parse_time(c, c->f.query_start, "start", INT64_MIN / 2, &q->start) ||
-        !parse_time(c, c->f.query_end, "end", INT64_MAX / 2, &q->end))
-        return false;
-    if (c->f.query_start.n)
-        form_add_time(c, form, "start", q->start);
-    if (c->f.query_end.n)
-        form_add_time(c, form, "end", q->end);
-    return true;
-}
-
-static bool list_directory(struct ctl *c, const struct query *q, bool (*fill)(struct ctl *, const struct query *, struct buf *))
-{
+    struct tsdb *db;
+    struct querier *querier;
     struct buf json = { 0 };
-    buf_byte(&json, '[');
-    bool ok = fill(c, q, &json);
-    buf_byte(&json, ']');
+    struct json_writer w;
+    if (!open_directory(c, &db))
+        return false;
+    json_writer_init(&w, &json);
+    bool ok = storage_querier(tsdb_storage(db), c->arena, q->start, q->end, &querier, &c->err);
+    if (ok) {
+        jw_array(&w);
+        ok = elements(c, q, querier, &w);
+        jw_array_end(&w);
+        querier_close(querier);
+    }
+    tsdb_close(db);
     ok = ok && print_list(c, buf_view(&json));
     buf_deinit(&json);
     return ok;
 }
 
-int ctl_query_series(void *program)
+static int list(struct ctl *c, struct promtool_range q, const char *method, struct str path, list_elements *of_directory)
 {
-    struct ctl *c = program;
-    struct query q = { .is_range = false };
-    struct answer a;
-    struct str form = STR_EMPTY;
-    bool directory = c->f.tsdb_path.n > 0;
-    if (!directory && c->f.queries.n == 0) {
-        c->misused = true;
-        err_set(&c->err, ERR_INVALID, "required argument 'server' not provided");
+    struct promtool_answer a;
+    struct buf form = { 0 };
+    q.start = INT64_MIN / 2;
+    q.end = INT64_MAX / 2;
+    if (!promtool_flag_time(c, c->f.query_start, "start", &q.start) || !promtool_flag_time(c, c->f.query_end, "end", &q.end))
         return ctl_fail(c);
-    }
-    if (!directory) {
-        q.server = c->f.queries.v[0];
-        if (!str_contains(q.server, STR("://")))
-            q.server = arena_printf(c->arena, "http://%.*s", STR_ARG(q.server));
-    }
-    if (!list_times(c, &q, &form))
-        return ctl_fail(c);
+    if (c->f.tsdb_path.n)
+        return ended(c, list_directory(c, &q, of_directory));
+    if (c->f.query_start.n)
+        form_add_time(&form, "start", q.start);
+    if (c->f.query_end.n)
+        form_add_time(&form, "end", q.end);
     for (size_t i = 0; i < c->f.matchers.n; i++)
-        form_add(c, &form, "match[]", c->f.matchers.v[i]);
-    if (directory)
-        return ended(c, list_directory(c, &q, directory_series));
-    return ended(c, ask(c, &q, "POST", STR("/api/v1/series"), form, &a) && print_list(c, a.result));
+        form_add(&form, "match[]", c->f.matchers.v[i]);
+    return ended(c, ask(c, q.server, method, path, &form, &a) && print_list(c, a.result));
 }
 
-int ctl_query_labels(void *program)
+int ctl_query_series(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct query q;
-    struct answer a;
-    struct str form = STR_EMPTY;
-    if (!read_arguments(c, "name", &q) || !list_times(c, &q, &form))
+    const struct promtool_range q = { .server = c->f.queries.n ? c->f.queries.v[0] : STR_EMPTY };
+    c->misused = c->f.tsdb_path.n == 0 && c->f.queries.n == 0;
+    if (c->misused)
+        return ctl_refuse(c, "required argument 'server' not provided");
+    return list(c, q, "POST", STR("/api/v1/series"), list_series);
+}
+
+int ctl_query_labels(struct ctl *c)
+{
+    struct promtool_range q = { 0 };
+    struct buf path = { 0 };
+    if (!read_arguments(c, "name", &q))
         return ctl_fail(c);
-    for (size_t i = 0; i < c->f.matchers.n; i++)
-        form_add(c, &form, "match[]", c->f.matchers.v[i]);
-    if (c->f.tsdb_path.n)
-        return ended(c, list_directory(c, &q, directory_values));
-    struct buf name = { 0 };
-    for (size_t i = 0; i < q.text.n; i++) {
-        if (ascii_is_alnum(q.text.p[i]) || q.text.p[i] == '_')
-            buf_byte(&name, q.text.p[i]);
-        else
-            buf_printf(&name, "%%%02X", (unsigned)(unsigned char)q.text.p[i]);
-    }
-    struct str path = arena_printf(c->arena, "/api/v1/label/%.*s/values", STR_ARG(buf_view(&name)));
-    buf_deinit(&name);
-    return ended(c, ask(c, &q, "GET", path, form, &a) && print_list(c, a.result));
+    buf_c(&path, "/api/v1/label/");
+    write_escaped(&path, q.expr, STR("_"));
+    buf_c(&path, "/values");
+    return list(c, q, "GET", arena_str_take(c->arena, &path), list_values);
 }

@@ -4,9 +4,8 @@
 
 #include "base/map.h"
 #include "base/num.h"
+#include "io/clock_io.h"
 #include "model/duration.h"
-
-#include <stdlib.h>
 
 struct stats {
     size_t min, max, total;
@@ -20,10 +19,14 @@ struct overall {
     struct distribution min, avg, max, total;
 };
 
+struct point {
+    int64_t t;
+    double v;
+};
+
 struct bucket_series {
     double le;
-    double *v;
-    int64_t *t;
+    struct point *v;
     size_t n, capacity;
     struct bucket_series *next;
 };
@@ -82,23 +85,6 @@ static void write_overall(struct buf *out, const char *kind, const struct overal
 
 /* ---- reading ---- */
 
-static void push(struct arena *a, struct bucket_series *s, int64_t t, double v)
-{
-    if (s->n == s->capacity) {
-        s->capacity = s->capacity * 2 + 64;
-        double *grown = arena_alloc_array(a, s->capacity, sizeof *grown);
-        int64_t *times = arena_alloc_array(a, s->capacity, sizeof *times);
-        if (s->n) {
-            memcpy(grown, s->v, s->n * sizeof *grown);
-            memcpy(times, s->t, s->n * sizeof *times);
-        }
-        s->v = grown;
-        s->t = times;
-    }
-    s->t[s->n] = t;
-    s->v[s->n++] = v;
-}
-
 static void read_values(struct json_reader *r, struct arena *a, struct bucket_series *s)
 {
     jr_array(r);
@@ -112,7 +98,8 @@ static void read_values(struct json_reader *r, struct arena *a, struct bucket_se
             v = 0;
         while (jr_element(r))
             jr_skip(r);
-        push(a, s, (int64_t)(t * 1000), v);
+        ARENA_RESERVE(a, s->v, s->capacity, s->n + 1);
+        s->v[s->n++] = (struct point){ (int64_t)(t * 1000), v };
     }
 }
 
@@ -242,10 +229,10 @@ static bool count_classic(const struct classic *c, struct stats *s, struct err *
         size_t populated = 0;
         double before = 0;
         for (const struct bucket_series *b = c->buckets; b && i < b->n; b = b->next) {
-            if (b->t[i] != c->buckets->t[i])
+            if (b->v[i].t != c->buckets->v[i].t)
                 return err_set(err, ERR_INVALID, "matrix result is not time aligned");
-            populated += (int64_t)(b->v[i] - before) != 0;
-            before = b->v[i];
+            populated += (int64_t)(b->v[i].v - before) != 0;
+            before = b->v[i].v;
         }
         s->min = populated < s->min ? populated : s->min;
         s->max = populated > s->max ? populated : s->max;
@@ -278,33 +265,28 @@ static bool analyze(struct analysis *x, struct str matcher, wall_ms end)
     struct ctl *c = x->ctl;
     struct buf expr = { 0 };
     struct json_reader r;
-    struct str result;
+    struct promtool_answer answer;
     buf_printf(&expr, "%.*s[", STR_ARG(matcher));
     duration_write(&expr, c->f.p.span_ns / 1000000);
     buf_byte(&expr, ']');
-    bool ok = promtool_ask_instant(c, promtool_server(c, c->f.p.server), buf_view(&expr), end, &result);
-    buf_deinit(&expr);
-    if (!ok)
+    if (!promtool_ask_instant(c, &(struct promtool_range){ c->f.p.server, arena_str_take(c->arena, &expr), .end = end }, &answer))
         return false;
     x->classics = NULL;
     x->end = &x->classics;
     map_reset(&x->classics_by_name);
-    json_reader_init(&r, result, c->arena);
+    json_reader_init(&r, answer.result, c->arena);
     jr_array(&r);
     while (jr_element(&r))
         read_one(x, &r);
     return jr_finish(&r, &c->err) && write_classics(x);
 }
 
-int promtool_query_analyze(void *program)
+int promtool_query_analyze(struct ctl *c)
 {
-    struct ctl *c = program;
     struct analysis x = { .ctl = c };
-    wall_ms end = wire_time_to_ms(ctl_now());
-    if (!str_eq(c->f.p.metric_type, STR("histogram"))) {
-        err_set(&c->err, ERR_INVALID, "analyze type is %.*s, must be 'histogram'", STR_ARG(c->f.p.metric_type));
-        return ctl_fail(c);
-    }
+    wall_ms end = clock_wall_ms();
+    if (!str_eq(c->f.p.metric_type, STR("histogram")))
+        return ctl_refuse(c, "analyze type is %.*s, must be 'histogram'", STR_ARG(c->f.p.metric_type));
     if (c->f.query_time.n && !promtool_parse_time(c->f.query_time, &end, &c->err))
         return ctl_fail(c);
     buf_c(&c->out, "Bucket stats for each histogram series over time\n"

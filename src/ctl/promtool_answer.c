@@ -183,19 +183,14 @@ static bool write_all_series(struct ctl *c, struct json_reader *r, bool sorts)
     struct promtool_series *v = NULL;
     size_t n = 0, capacity = 0;
     bool ok = true;
-    for (jr_array(r); jr_element(r); v[n++] = promtool_read_series(r)) {
-        if (n == capacity) {
-            capacity = mem_grow(capacity, n + 1);
-            v = mem_realloc_array(v, capacity, sizeof *v);
-        }
-    }
+    for (jr_array(r); jr_element(r); v[n++] = promtool_read_series(r))
+        ARENA_RESERVE(c->arena, v, capacity, n + 1);
     if (sorts && n)
         qsort(v, n, sizeof *v, series_cmp);
     for (size_t i = 0; ok && i < n; i++) {
         buf_c(&c->out, i ? "\n" : "");
         ok = write_series(c, &v[i]);
     }
-    mem_free(v);
     return ok;
 }
 

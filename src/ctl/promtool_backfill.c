@@ -5,10 +5,8 @@
 
 #include "base/map.h"
 #include "base/num.h"
-#include "crypto/aead.h"
 #include "ctl/tsdb_int.h"
 #include "io/clock_io.h"
-#include "io/fs_posix.h"
 #include "model/duration.h"
 #include "rules/manager.h"
 #include "rules/rule_file.h"
@@ -17,11 +15,9 @@
 
 struct backfill {
     struct ctl *ctl;
-    struct str server;
     wall_ms start, end;
     struct rule_file *files;
     size_t files_count;
-    uint64_t seed;
     struct buf text;  /* of the block that is being made */
     struct map names; /* of the rules in it */
 };
@@ -58,11 +54,11 @@ static struct labels recorded_labels(struct arena *a, struct labels found, const
 static bool ask_rule(struct ctl *c, const struct rule_spec *rule, struct promtool_range q, struct buf *out)
 {
     struct json_reader all, points;
-    struct str result;
+    struct promtool_answer answer;
     q.expr = rule->expr;
-    if (!promtool_ask_range(c, &q, &result))
+    if (!promtool_ask_range(c, &q, &answer))
         return err_wrap(&c->err, "query range");
-    json_reader_init(&all, result, c->arena);
+    json_reader_init(&all, answer.result, c->arena);
     for (jr_array(&all); jr_element(&all);) {
         struct promtool_series s = promtool_read_series(&all);
         struct labels ls = recorded_labels(c->arena, s.labels, rule);
@@ -81,14 +77,11 @@ static bool ask_rule(struct ctl *c, const struct rule_spec *rule, struct promtoo
 static bool write_block(struct backfill *b)
 {
     struct ctl *c = b->ctl;
-    struct tsdb_verb_out out = { .buf = &c->out };
     map_reset(&b->names);
     if (b->text.n == 0)
         return true;
     buf_c(&b->text, "# EOF\n");
-    const struct tsdb_backfill o = { .input = buf_view(&b->text), .dir = c->f.output_dir, .max_block_ms = c->f.max_block_duration_ms,
-                                     .quiet = true, .now = clock_wall_ms(), .seed = b->seed++ };
-    bool ok = tsdb_verb_create_blocks(fs_posix(), &o, &out, &c->err);
+    bool ok = tsdb_verb_import(c, buf_view(&b->text), c->f.output_dir, IMPORT_SILENTLY);
     buf_reset(&b->text);
     return ok;
 }
@@ -97,7 +90,7 @@ static bool write_block(struct backfill *b)
 static bool ask_group(struct backfill *b, const struct rule_group_spec *g, wall_ms from, wall_ms to)
 {
     wall_ms turn = (rule_turn_before(g, from * RULE_NS_PER_MS) + RULE_NS_PER_MS / 2) / RULE_NS_PER_MS;
-    const struct promtool_range q = { .server = b->server, .start = turn < from ? turn + g->interval_ms : turn, .end = to,
+    const struct promtool_range q = { .server = b->ctl->f.p.server, .start = turn < from ? turn + g->interval_ms : turn, .end = to,
                                       .step_ms = g->interval_ms };
     for (size_t i = 0; q.start <= to && i < g->rules_count; i++) {
         const struct rule_spec *rule = &g->rules[i];
@@ -150,12 +143,11 @@ static bool load_rules(struct backfill *b)
     bool ok = true;
     b->files = arena_alloc_array(c->arena, c->f.files.n, sizeof *b->files);
     for (size_t i = 0; ok && i < c->f.files.n; i++) {
-        struct buf text = { 0 };
-        ok = ctl_read_file(c->f.files.v[i], &text, &c->err);
-        if (ok && !rule_file_parse(&b->files[b->files_count++], buf_view(&text), &options))
+        struct str text;
+        ok = ctl_read_file(c, c->f.files.v[i], &text, &c->err);
+        if (ok && !rule_file_parse(&b->files[b->files_count++], text, &options))
             ok = err_set(&c->err, ERR_INVALID, "rule importer parse error: %.*s: %.*s", STR_ARG(c->f.files.v[i]),
                          STR_ARG(b->files[i].errors[0]));
-        buf_deinit(&text);
     }
     return ok;
 }
@@ -164,8 +156,8 @@ static bool read_span(struct backfill *b)
 {
     struct ctl *c = b->ctl;
     b->end = clock_wall_ms() - LATEST_MS;
-    if (c->f.query_end.n && !promtool_parse_time(c->f.query_end, &b->end, &c->err))
-        return err_wrap(&c->err, "error parsing end time");
+    if (!promtool_flag_time(c, c->f.query_end, "end", &b->end))
+        return false;
     if (!promtool_parse_time(c->f.query_start, &b->start, &c->err))
         return err_wrap(&c->err, "error parsing start time");
     if (b->start < 0 || b->end > DURATION_MS_MAX)
@@ -173,12 +165,9 @@ static bool read_span(struct backfill *b)
     return b->start < b->end || err_set(&c->err, ERR_INVALID, "start time is not before end time");
 }
 
-int promtool_create_rule_blocks(void *program)
+int promtool_create_rule_blocks(struct ctl *c)
 {
-    struct ctl *c = program;
-    struct backfill b = { .ctl = c, .server = promtool_server(c, c->f.p.server) };
-    crypto_init();
-    crypto_random(&b.seed, sizeof b.seed);
+    struct backfill b = { .ctl = c };
     bool ok = read_span(&b) && load_rules(&b) && import(&b);
     for (size_t i = 0; i < b.files_count; i++)
         rule_file_deinit(&b.files[i]);

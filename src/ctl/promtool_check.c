@@ -4,11 +4,10 @@
 
 #include "base/glob.h"
 #include "config/config.h"
+#include "ctl/config_int.h"
 #include "http/web_config.h"
-#include "io/env.h"
 #include "io/fs_posix.h"
 #include "io/web_tls.h"
-#include "io/zones.h"
 #include "model/duration.h"
 
 #include <stdio.h>
@@ -21,6 +20,15 @@ void promtool_complain(struct ctl *c, const char *fmt, ...)
     va_start(ap, fmt);
     vfprintf(stderr, fmt, ap);
     va_end(ap);
+}
+
+bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files, struct err *err)
+{
+    struct buf names = { 0 };
+    bool ok = glob_list(fs_posix(), pattern, &names, err);
+    for (struct str rest = arena_str_take(c->arena, &names); rest.n; str_split(&rest, '\0', &files->v[files->n++]))
+        ARENA_RESERVE(c->arena, files->v, files->capacity, files->n + 1);
+    return ok;
 }
 
 struct promtool_lint promtool_read_lint(struct ctl *c, bool of_config)
@@ -75,50 +83,24 @@ static bool check_job(struct ctl *c, const struct scrape_config *job, struct err
 }
 
 /* The files of all patterns. One that is no pattern must be there. */
-static bool find_rule_files(struct ctl *c, struct str_list patterns, struct str_list *out, struct err *err)
+static bool find_rule_files(struct ctl *c, struct str_list patterns, struct promtool_files *out, struct err *err)
 {
-    struct buf names = { 0 };
-    bool ok = true;
-    size_t count = 0;
-    for (size_t i = 0; ok && i < patterns.n; i++) {
-        size_t before = names.n;
-        ok = glob_list(fs_posix(), patterns.v[i], &names, err);
-        if (ok && names.n == before && str_find_byte(patterns.v[i], '*') == STR_NPOS)
-            ok = err_set(err, ERR_NOT_FOUND, "%s does not point to an existing file", bind_quote(patterns.v[i]).text);
+    for (size_t i = 0; i < patterns.n; i++) {
+        size_t before = out->n;
+        if (!promtool_glob(c, patterns.v[i], out, err))
+            return false;
+        if (out->n == before && str_find_byte(patterns.v[i], '*') == STR_NPOS)
+            return err_set(err, ERR_NOT_FOUND, "%s does not point to an existing file", bind_quote(patterns.v[i]).text);
     }
-    struct str all = arena_str_take(c->arena, &names), name;
-    for (size_t i = 0; i < all.n; i++)
-        count += all.p[i] == '\0';
-    struct str *v = arena_alloc_array(c->arena, count, sizeof *v);
-    *out = (struct str_list){ v, 0 };
-    while (ok && all.n && str_split(&all, '\0', &name))
-        v[out->n++] = name;
-    return ok;
+    return true;
 }
 
 /* ---- check config ---- */
 
-static struct config *load(struct ctl *c, struct str path, struct fs *fs, struct err *err)
-{
-    const struct config_options options = { .path = path, .matcher_mode = c->mode, .fs = fs, .tsdb_path_given = true,
-                                            .local_zone = zones_get(STR("Local")), .environment = env_get };
-    struct buf text = { 0 };
-    struct config *config = NULL;
-    if (!ctl_read_file(path, &text, err) || !config_load(buf_view(&text), &options, &config, NULL, err))
-        config = NULL;
-    buf_deinit(&text);
-    return config;
-}
-
-struct config *promtool_load_config(struct ctl *c, struct str path, struct err *err)
-{
-    return load(c, path, fs_posix(), err);
-}
-
 /* Without the file system only the text itself is read: that tells whose fault an error is. */
 static struct config *load_whole(struct ctl *c, struct str path, struct err *err)
 {
-    struct config *text_alone = load(c, path, NULL, err);
+    struct config *text_alone = ctl_load_config_file(c, (struct config_options){ .path = path, .tsdb_path_given = true }, NULL, err);
     if (!text_alone) {
         err_wrap(err, "parsing YAML file %.*s", STR_ARG(path));
         return NULL;
@@ -126,13 +108,13 @@ static struct config *load_whole(struct ctl *c, struct str path, struct err *err
     if (c->f.p.syntax_only)
         return text_alone;
     config_release(text_alone);
-    struct config *config = load(c, path, fs_posix(), err);
+    struct config *config = ctl_load_config_file(c, (struct config_options){ .path = path, .fs = fs_posix(), .tsdb_path_given = true }, NULL, err);
     if (!config)
         err_wrap(err, "error loading scrape configs");
     return config;
 }
 
-static bool check_parts(struct ctl *c, const struct prometheus_config *p, struct str_list *rule_files, struct err *err)
+static bool check_parts(struct ctl *c, const struct prometheus_config *p, struct promtool_files *rule_files, struct err *err)
 {
     bool syntax_only = c->f.p.syntax_only;
     if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) || (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
@@ -165,7 +147,7 @@ static void lint_jobs(struct ctl *c, const struct prometheus_config *p, int64_t 
 static void check_one(struct ctl *c, struct str path, const struct promtool_lint *lint, struct promtool_verdict *verdict)
 {
     struct err err = { 0 };
-    struct str_list rule_files = { 0 };
+    struct promtool_files rule_files = { 0 };
     buf_printf(&c->out, "Checking %.*s\n", STR_ARG(path));
     struct config *config = load_whole(c, path, &err);
     bool ok = config && check_parts(c, &config->prometheus, &rule_files, &err);
@@ -180,14 +162,13 @@ static void check_one(struct ctl *c, struct str path, const struct promtool_lint
     buf_byte(&c->out, '\n');
     if (ok && !c->f.p.syntax_only) {
         lint_jobs(c, &config->prometheus, lint->lookback_ms, verdict);
-        promtool_check_rule_files(c, rule_files, lint->duplicates, verdict);
+        promtool_check_rule_files(c, (struct str_list){ rule_files.v, rule_files.n }, lint->duplicates, verdict);
     }
     config_release(config);
 }
 
-int promtool_check_config(void *program)
+int promtool_check_config(struct ctl *c)
 {
-    struct ctl *c = program;
     struct promtool_lint lint = promtool_read_lint(c, true);
     struct promtool_verdict verdict = { .failed = false };
     for (size_t i = 0; i < c->f.files.n; i++)
@@ -199,23 +180,17 @@ int promtool_check_config(void *program)
 
 static bool check_web_file(struct ctl *c, struct str path, struct err *err)
 {
-    struct buf text = { 0 };
+    struct str text;
     struct web_config web = { 0 };
-    bool ok = ctl_read_file(path, &text, err) &&
-              web_config_parse(c->arena, buf_view(&text), fs_dir_of(path), NULL, &web, err);
-    if (ok && web.tls_enabled) {
-        struct tls_server *tls = web_tls_load(fs_posix(), &web.tls, err);
-        ok = tls != NULL;
-        if (ok)
-            tls_server_release(tls);
-    }
-    buf_deinit(&text);
-    return ok;
+    if (!ctl_read_file(c, path, &text, err) || !web_config_parse(c->arena, text, fs_dir_of(path), NULL, &web, err))
+        return false;
+    struct tls_server *tls = web.tls_enabled ? web_tls_load(fs_posix(), &web.tls, err) : NULL;
+    tls_server_release(tls);
+    return tls || !web.tls_enabled;
 }
 
-int promtool_check_web_config(void *program)
+int promtool_check_web_config(struct ctl *c)
 {
-    struct ctl *c = program;
     int code = 0;
     for (size_t i = 0; i < c->f.files.n; i++) {
         struct err err = { 0 };
@@ -228,37 +203,26 @@ int promtool_check_web_config(void *program)
 
 /* ---- check healthy, check ready ---- */
 
-struct str promtool_server(struct ctl *c, struct str url)
-{
-    if (!str_contains(url, STR("://")))
-        url = arena_printf(c->arena, "http://%.*s", STR_ARG(url));
-    while (str_ends(url, STR("/")))
-        url.n--;
-    return url;
-}
-
 static int check_server(struct ctl *c, const char *path)
 {
     struct ctl_answer answer;
     bool as_amtool = command_line_given(c->line, STR("alertmanager.url")) && !command_line_given(c->line, STR("url"));
-    struct str url = promtool_server(c, as_amtool ? c->f.urls.v[0] : c->f.p.server);
+    struct str server = as_amtool ? c->f.urls.v[0] : c->f.p.server;
     c->f.timeout_ns = INT64_C(10000000000);
-    if (!ctl_get(c, url, "GET", str_c(path), STR_EMPTY, &answer))
+    if (!ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &answer))
         return ctl_fail(c);
-    if (answer.status != 200) {
-        err_set(&c->err, ERR_UNAVAILABLE, "check failed: URL=%.*s, status=%d", STR_ARG(url), answer.status);
-        return ctl_fail(c);
-    }
+    if (answer.status != 200)
+        return ctl_refuse(c, "check failed: URL=%.*s, status=%d", STR_ARG(ctl_server_url(c, server)), answer.status);
     promtool_complain(c, "  SUCCESS:  %.*s\n", STR_ARG(answer.body));
     return 0;
 }
 
-int promtool_check_healthy(void *program)
+int promtool_check_healthy(struct ctl *c)
 {
-    return check_server(program, "/-/healthy");
+    return check_server(c, "/-/healthy");
 }
 
-int promtool_check_ready(void *program)
+int promtool_check_ready(struct ctl *c)
 {
-    return check_server(program, "/-/ready");
+    return check_server(c, "/-/ready");
 }

@@ -50,12 +50,12 @@ static void add_file(struct buf *tar, const char *name, struct str bytes)
     buf_fill(tar, '\0', (TAR_BLOCK - bytes.n % TAR_BLOCK) % TAR_BLOCK);
 }
 
-static bool collect(struct ctl *c, struct str server, const struct endpoint *e, struct buf *tar)
+static bool collect(struct ctl *c, const struct endpoint *e, struct buf *tar)
 {
     struct ctl_answer answer;
     struct buf plain = { 0 };
-    buf_printf(&c->out, "collecting: %.*s%s\n", STR_ARG(server), e->path);
-    if (!ctl_get(c, server, "GET", str_c(e->path), STR_EMPTY, &answer))
+    buf_printf(&c->out, "collecting: %.*s%s\n", STR_ARG(ctl_server_url(c, c->f.p.server)), e->path);
+    if (!ctl_http(c, "GET", c->f.p.server, str_c(e->path), STR_EMPTY, STR_EMPTY, &answer))
         return err_wrap(&c->err, "error executing HTTP request");
     if (answer.status != 200) {
         promtool_complain(c, "  WARNING: status %d, left out\n", answer.status);
@@ -74,11 +74,10 @@ static bool collect(struct ctl *c, struct str server, const struct endpoint *e, 
 static int debug(struct ctl *c, int groups)
 {
     struct buf tar = { 0 }, packed = { 0 };
-    struct str server = promtool_server(c, c->f.p.server);
     bool ok = true;
     c->f.timeout_ns = TIMEOUT_NS;
     for (size_t i = 0; ok && i < ARRAY_LEN(endpoints); i++)
-        ok = !(endpoints[i].group & groups) || collect(c, server, &endpoints[i], &tar);
+        ok = !(endpoints[i].group & groups) || collect(c, &endpoints[i], &tar);
     buf_fill(&tar, '\0', (size_t)2 * TAR_BLOCK);
     if (ok) {
         gzip_encode(buf_view(&tar), -1, &packed);
@@ -86,25 +85,23 @@ static int debug(struct ctl *c, int groups)
     }
     buf_deinit(&tar);
     buf_deinit(&packed);
-    if (!ok) {
-        err_wrap(&c->err, "error completing debug command");
-        return ctl_fail(c);
-    }
+    if (!ok)
+        return ctl_fail_in(c, "error completing debug command");
     buf_c(&c->out, "Compiling debug information complete, all files written in \"" ARCHIVE "\".\n");
     return 0;
 }
 
-int promtool_debug_pprof(void *program)
+int promtool_debug_pprof(struct ctl *c)
 {
-    return debug(program, PROFILES);
+    return debug(c, PROFILES);
 }
 
-int promtool_debug_metrics(void *program)
+int promtool_debug_metrics(struct ctl *c)
 {
-    return debug(program, METRICS);
+    return debug(c, METRICS);
 }
 
-int promtool_debug_all(void *program)
+int promtool_debug_all(struct ctl *c)
 {
-    return debug(program, PROFILES | METRICS);
+    return debug(c, PROFILES | METRICS);
 }

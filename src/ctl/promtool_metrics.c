@@ -13,7 +13,6 @@
 
 struct problem {
     struct str metric, text;
-    size_t number;
 };
 struct problems {
     struct arena *arena;
@@ -25,8 +24,7 @@ static void PRINTF_LIKE(3, 4) blame(struct problems *p, const struct page_family
     ARENA_RESERVE(p->arena, p->v, p->capacity, p->n + 1);
     va_list ap;
     va_start(ap, fmt);
-    p->v[p->n] = (struct problem){ f->name, arena_vprintf(p->arena, fmt, ap), p->n };
-    p->n++;
+    p->v[p->n++] = (struct problem){ f->name, arena_vprintf(p->arena, fmt, ap) };
     va_end(ap);
 }
 
@@ -134,9 +132,8 @@ static void lint_duplicates(struct problems *p, const struct page_family *f)
     for (const struct page_metric *m = f->metrics; m; m = m->next) {
         struct buf key = { 0 };
         labels_write(&key, m->labels);
-        if (map_put(&seen, arena_str(p->arena, buf_view(&key)), p))
+        if (map_put(&seen, arena_str_take(p->arena, &key), p))
             blame(p, f, "metric not unique");
-        buf_deinit(&key);
     }
     map_deinit(&seen);
 }
@@ -145,9 +142,7 @@ static int problem_cmp(const void *a, const void *b)
 {
     const struct problem *x = a, *y = b;
     int order = str_cmp(x->metric, y->metric);
-    if (order == 0)
-        order = str_cmp(x->text, y->text);
-    return order ? order : x->number < y->number ? -1 : 1;
+    return order ? order : str_cmp(x->text, y->text);
 }
 
 static size_t lint(struct ctl *c, const struct page_family *page)
@@ -183,11 +178,11 @@ static int row_cmp(const void *a, const void *b)
     return x->number < y->number ? -1 : 1;
 }
 
-static void write_columns(struct buf *out, const size_t widths[3], const struct str cells[3])
+static void add_row(struct ctl_table *t, struct str metric, struct str series, struct str share)
 {
-    for (size_t i = 0; i < 3; i++)
-        buf_printf(out, "%-*.*s", (int)widths[i], STR_ARG(cells[i]));
-    buf_byte(out, '\n');
+    ctl_table_cell(t, metric);
+    ctl_table_cell(t, series);
+    ctl_table_cell(t, share);
 }
 
 static void write_cardinality(struct ctl *c, const struct page_family *page)
@@ -203,47 +198,35 @@ static void write_cardinality(struct ctl *c, const struct page_family *page)
     }
     if (n > 1)
         qsort(rows, n, sizeof *rows, row_cmp);
-    struct str(*cells)[3] = arena_alloc_array(c->arena, n + 2, sizeof *cells);
-    memcpy(cells[0], (const struct str[]){ STR("Metric"), STR("Cardinality"), STR("Percentage") }, sizeof *cells);
-    for (size_t i = 0; i < n; i++) {
-        cells[i + 1][0] = rows[i].name;
-        cells[i + 1][1] = arena_printf(c->arena, "%zu", rows[i].series);
-        cells[i + 1][2] = arena_printf(c->arena, "%.2f%%", (double)rows[i].series / (double)total * 100);
-    }
-    cells[n + 1][0] = STR("Total");
-    cells[n + 1][1] = arena_printf(c->arena, "%zu", total);
-    cells[n + 1][2] = STR("100%");
-    size_t widths[3] = { 0 };
-    for (size_t i = 0; i < n + 2; i++)
-        for (size_t k = 0; k < 3; k++)
-            widths[k] = cells[i][k].n + COLUMN_GAP > widths[k] ? cells[i][k].n + COLUMN_GAP : widths[k];
-    for (size_t i = 0; i < n + 2; i++)
-        write_columns(&c->out, widths, cells[i]);
+    struct ctl_table t;
+    ctl_table_init(&t, c->arena, 3);
+    add_row(&t, STR("Metric"), STR("Cardinality"), STR("Percentage"));
+    for (size_t i = 0; i < n; i++)
+        add_row(&t, rows[i].name, arena_printf(c->arena, "%zu", rows[i].series),
+                arena_printf(c->arena, "%.2f%%", (double)rows[i].series / (double)total * 100));
+    add_row(&t, STR("Total"), arena_printf(c->arena, "%zu", total), STR("100%"));
+    ctl_table_write_plain(&t, COLUMN_GAP, 0, t.columns, &c->out);
 }
 
 /* ---- the verb ---- */
 
-int promtool_check_metrics(void *program)
+int promtool_check_metrics(struct ctl *c)
 {
-    struct ctl *c = program;
     bool lints = !str_eq(c->f.p.lint, STR("none"));
     struct page_family *page;
-    struct buf text = { 0 };
+    struct str text;
     struct err err = { 0 };
-    size_t problems = 0;
     if (!lints && !c->f.extended) {
         promtool_complain(c, "error: at least one of --extended or linting must be enabled\n"
                              "Use --extended for cardinality analysis, or remove --lint=none to enable linting\n");
         return 1;
     }
-    bool ok = ctl_read_file(STR("-"), &text, &err) && page_read(c->arena, buf_view(&text), &page, &err);
-    if (!ok) {
+    if (!ctl_read_file(c, STR("-"), &text, &err) || !page_read(c->arena, text, &page, &err)) {
         promtool_complain(c, "%s %s\n", lints ? "error while linting:" : "error while parsing text to metric families:", err.text);
-    } else {
-        problems = lints ? lint(c, page) : 0;
-        if (c->f.extended)
-            write_cardinality(c, page);
+        return 1;
     }
-    buf_deinit(&text);
-    return !ok ? 1 : problems ? PROMTOOL_LINT_CODE : 0;
+    size_t problems = lints ? lint(c, page) : 0;
+    if (c->f.extended)
+        write_cardinality(c, page);
+    return problems ? PROMTOOL_LINT_CODE : 0;
 }

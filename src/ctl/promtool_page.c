@@ -205,10 +205,7 @@ static bool read_label(struct reader *r, struct str metric, struct str name)
         return unexpected(r, "expected '\"' at start of label value, found");
     if (!take_quoted(r, "label value", &value))
         return false;
-    if (r->labels_count == r->labels_capacity) {
-        r->labels_capacity = mem_grow(r->labels_capacity, r->labels_count + 1);
-        r->labels = mem_realloc_array(r->labels, r->labels_capacity, sizeof *r->labels);
-    }
+    MEM_RESERVE(r->labels, r->labels_capacity, r->labels_count + 1);
     r->labels[r->labels_count++] = (struct label){ name, value };
     return skip_blanks(r) == ',' || peek(r) == '}' ||
            err_set(r->err, ERR_INVALID, "unexpected end of label value %s", bind_quote(value).text);

@@ -54,37 +54,31 @@ static int print_expression(struct ctl *c, struct change *change)
     return 0;
 }
 
-int promtool_promql_format(void *program)
+int promtool_promql_format(struct ctl *c)
 {
-    return print_expression(program, NULL);
+    return print_expression(c, NULL);
 }
 
 static int change_matchers(struct ctl *c, size_t words, bool deletes)
 {
     static const char *const missing[] = { "query", "name", "value" };
     const struct str_list *args = &c->f.queries;
-    if (args->n != words) {
-        if (args->n < words)
-            err_set(&c->err, ERR_INVALID, "required argument '%s' not provided", missing[args->n]);
-        else
-            err_set(&c->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args->v[words]));
-        return ctl_fail(c);
-    }
-    struct str type = c->f.p.match_type;
-    struct change change = { .ctl = c, .name = args->v[1], .value = deletes ? STR_EMPTY : args->v[2], .deletes = deletes,
-                             .op = str_eq(type, STR("!="))   ? MATCH_NE
-                                   : str_eq(type, STR("=~")) ? MATCH_RE
-                                   : str_eq(type, STR("!~")) ? MATCH_NRE
-                                                             : MATCH_EQ };
+    if (args->n < words)
+        return ctl_refuse(c, "required argument '%s' not provided", missing[args->n]);
+    if (args->n > words)
+        return ctl_refuse(c, "unexpected %.*s", STR_ARG(args->v[words]));
+    struct change change = { .ctl = c, .name = args->v[1], .value = deletes ? STR_EMPTY : args->v[2], .deletes = deletes };
+    while (!deletes && !str_eq(c->f.p.match_type, match_op_text(change.op))) /* the flag is an enumeration */
+        change.op++;
     return print_expression(c, &change);
 }
 
-int promtool_promql_set(void *program)
+int promtool_promql_set(struct ctl *c)
 {
-    return change_matchers(program, 3, false);
+    return change_matchers(c, 3, false);
 }
 
-int promtool_promql_delete(void *program)
+int promtool_promql_delete(struct ctl *c)
 {
-    return change_matchers(program, 2, true);
+    return change_matchers(c, 2, true);
 }

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "ctl/promtool_page_int.h"
+#include "io/clock_io.h"
 #include "remote/remote_config.h"
 #include "wire/pb.h"
 #include "wire/snappy.h"
@@ -34,38 +35,27 @@ static uint32_t symbol(struct push *p, struct str s)
     known = ARENA_NEW(a, uint32_t);
     *known = u32_from_size(p->symbols.count);
     map_put(&p->symbols, arena_str(a, s), known);
-    pb_write_tag(&p->table, 4, PB_LEN);
-    uvarint_write(&p->table, s.n);
-    buf_str(&p->table, s);
+    pb_write_str(&p->table, 4, s);
     return *known;
-}
-
-static void write_sample(struct push *p, double v, wall_ms t)
-{
-    size_t sample = pb_begin(&p->message, 2);
-    pb_write_f64(&p->message, 1, v);
-    pb_write_i64(&p->message, 2, t);
-    pb_end(&p->message, sample);
 }
 
 static void write_series(struct push *p, const struct page_family *f, struct labels ls, double v, wall_ms t)
 {
     size_t series = pb_begin(&p->message, p->v2 ? 5 : 1);
-    size_t refs = p->v2 ? pb_begin(&p->message, 1) : 0;
-    for (size_t i = 0; i < ls.n; i++) {
-        if (p->v2) {
+    if (p->v2) {
+        size_t refs = pb_begin(&p->message, 1);
+        for (size_t i = 0; i < ls.n; i++) {
             uvarint_write(&p->message, symbol(p, ls.v[i].name));
             uvarint_write(&p->message, symbol(p, ls.v[i].value));
-            continue;
         }
-        size_t label = pb_begin(&p->message, 1);
-        pb_write_str(&p->message, 1, ls.v[i].name);
-        pb_write_str(&p->message, 2, ls.v[i].value);
-        pb_end(&p->message, label);
-    }
-    if (p->v2)
         pb_end(&p->message, refs);
-    write_sample(p, v, t);
+    } else {
+        labels_write_pb(&p->message, 1, ls);
+    }
+    size_t sample = pb_begin(&p->message, 2);
+    pb_write_f64(&p->message, 1, v);
+    pb_write_i64(&p->message, 2, t);
+    pb_end(&p->message, sample);
     if (p->v2) {
         size_t metadata = pb_begin(&p->message, 5);
         pb_write_u64(&p->message, 1, f->type);
@@ -144,7 +134,7 @@ static bool send_page(struct push *p, struct str text, struct err *err)
     snappy_encode(buf_view(&p->message), &packed);
     bool ok;
     for (int repeats = 0;; repeats++) {
-        ok = ctl_post(c, promtool_server(c, c->f.p.server), c->f.p.write_path, buf_view(&packed),
+        ok = ctl_http(c, "POST", c->f.p.server, c->f.p.write_path, buf_view(&packed),
                       p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2) : STR("application/x-protobuf"), &answer);
         if (!ok || (answer.status / 100 != 5 && answer.status != 429) || repeats == REPEATS_MAX)
             break;
@@ -162,16 +152,15 @@ static bool send_page(struct push *p, struct str text, struct err *err)
 static bool push_file(struct push *p, struct str path)
 {
     struct ctl *c = p->ctl;
-    struct buf text = { 0 };
+    struct str text;
     struct err err = { 0 };
     bool standard_input = str_eq(path, STR("-"));
-    bool ok = ctl_read_file(path, &text, &err);
+    bool ok = ctl_read_file(c, path, &text, &err);
     if (ok && standard_input)
         buf_c(&c->out, "Parsing standard input\n");
     else if (ok)
         buf_printf(&c->out, "Parsing metrics file %.*s\n", STR_ARG(path));
-    ok = ok && send_page(p, buf_view(&text), &err);
-    buf_deinit(&text);
+    ok = ok && send_page(p, text, &err);
     if (!ok)
         promtool_complain(c, "  FAILED: %s\n", err.text);
     else if (standard_input)
@@ -190,25 +179,10 @@ static void add_header(struct ctl *c, const char *text)
     c->f.headers = (struct str_list){ v, c->f.headers.n + 1 };
 }
 
-static bool read_extra(struct ctl *c, struct labels *out)
+int promtool_push_metrics(struct ctl *c)
 {
-    struct label *v = arena_alloc_array(c->arena, c->f.labels.n, sizeof *v);
-    for (size_t i = 0; i < c->f.labels.n; i++) {
-        struct str text = c->f.labels.v[i];
-        size_t at = ctl_key_bytes(text);
-        if (at == STR_NPOS)
-            return err_set(&c->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
-        v[i] = (struct label){ str_sub(text, 0, at), str_from(text, at + 1) };
-    }
-    *out = (struct labels){ v, c->f.labels.n };
-    return true;
-}
-
-int promtool_push_metrics(void *program)
-{
-    struct ctl *c = program;
     static const struct str standard_input = STR_INIT("-");
-    struct push p = { .ctl = c, .v2 = str_eq(c->f.p.message, STR(REMOTE_WRITE_V2)), .now = wire_time_to_ms(ctl_now()) };
+    struct push p = { .ctl = c, .v2 = str_eq(c->f.p.message, STR(REMOTE_WRITE_V2)), .now = clock_wall_ms() };
     struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
     bool ok = true;
     if (!p.v2 && !str_eq(c->f.p.message, STR(REMOTE_WRITE_V1))) {
@@ -216,7 +190,7 @@ int promtool_push_metrics(void *program)
                           STR_ARG(c->f.p.message));
         return 1;
     }
-    if (!read_extra(c, &p.extra))
+    if (!ctl_split_pairs(c, c->f.labels, &p.extra))
         return ctl_fail(c);
     add_header(c, "Content-Encoding=snappy");
     add_header(c, p.v2 ? "X-Prometheus-Remote-Write-Version=2.0.0" : "X-Prometheus-Remote-Write-Version=0.1.0");

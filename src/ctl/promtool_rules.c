@@ -86,16 +86,15 @@ static void check_text(struct ctl *c, struct str text, struct str prefix, bool d
 void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates, struct promtool_verdict *verdict)
 {
     for (size_t i = 0; i < files.n; i++) {
-        struct buf text = { 0 };
+        struct str text;
         struct err err = { 0 };
         buf_printf(&c->out, "Checking %.*s\n", STR_ARG(files.v[i]));
-        if (ctl_read_file(files.v[i], &text, &err)) {
-            check_text(c, buf_view(&text), arena_printf(c->arena, "%.*s: ", STR_ARG(files.v[i])), duplicates, verdict);
+        if (ctl_read_file(c, files.v[i], &text, &err)) {
+            check_text(c, text, arena_printf(c->arena, "%.*s: ", STR_ARG(files.v[i])), duplicates, verdict);
         } else {
             promtool_complain(c, "  FAILED:\n%.*s: %s\n", STR_ARG(files.v[i]), err.text);
             verdict->failed = verdict->errors = true;
         }
-        buf_deinit(&text);
     }
 }
 
@@ -104,20 +103,18 @@ int promtool_code(const struct ctl *c, const struct promtool_verdict *verdict)
     return verdict->errors ? 1 : verdict->failed && c->f.p.lint_fatal ? PROMTOOL_LINT_CODE : 0;
 }
 
-int promtool_check_rules(void *program)
+int promtool_check_rules(struct ctl *c)
 {
-    struct ctl *c = program;
     struct promtool_verdict verdict = { .failed = false };
     bool duplicates = promtool_read_lint(c, false).duplicates;
     if (c->f.files.n) {
         promtool_check_rule_files(c, c->f.files, duplicates, &verdict);
         return promtool_code(c, &verdict);
     }
-    struct buf text = { 0 };
+    struct str text;
     buf_c(&c->out, "Checking standard input\n");
-    bool ok = ctl_read_file(STR("-"), &text, &c->err);
-    if (ok)
-        check_text(c, buf_view(&text), STR_EMPTY, duplicates, &verdict);
-    buf_deinit(&text);
-    return ok ? promtool_code(c, &verdict) : ctl_fail(c);
+    if (!ctl_read_file(c, STR("-"), &text, &c->err))
+        return ctl_fail(c);
+    check_text(c, text, STR_EMPTY, duplicates, &verdict);
+    return promtool_code(c, &verdict);
 }

@@ -24,8 +24,6 @@ void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplic
 struct config;
 struct scrape_config;
 struct alertmanager_config;
-/* As the server reads it, with the files of jobs. */
-struct config *promtool_load_config(struct ctl *c, struct str path, struct err *err);
 /* What static_configs and the files of file_sd_configs name can be targets of the job. */
 MUST_CHECK bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, struct err *err);
 /* The same of an Alertmanager section. */

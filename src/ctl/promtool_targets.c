@@ -2,8 +2,8 @@
  * `check service-discovery` shows what relabeling makes of them. */
 #include "ctl/promtool_rules_int.h"
 
-#include "base/glob.h"
 #include "config/config.h"
+#include "ctl/config_int.h"
 #include "discovery/discovery.h"
 #include "discovery/target_address.h"
 #include "discovery/target_list.h"
@@ -81,39 +81,36 @@ static bool read_list(struct ctl *c, struct str path, struct target_list *out, s
 /* The files of a pattern. `where` is for the warning that there are none. */
 static bool check_lists(struct ctl *c, struct str pattern, struct consumer who, const char *where, struct err *err)
 {
-    struct buf names = { 0 };
-    bool ok = glob_list(fs_posix(), pattern, &names, err);
-    if (ok && names.n == 0)
+    struct promtool_files files = { 0 };
+    bool ok = promtool_glob(c, pattern, &files, err);
+    if (ok && files.n == 0)
         buf_printf(&c->out, "  WARNING: file %s for file_sd in %s does not exist\n", bind_quote(pattern).text, where);
-    struct str rest = buf_view(&names), name;
-    while (ok && rest.n && str_split(&rest, '\0', &name)) {
+    for (size_t i = 0; ok && i < files.n; i++) {
         struct target_list list = { 0 };
-        ok = read_list(c, name, &list, err) || err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
+        ok = read_list(c, files.v[i], &list, err) || err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
         ok = ok && check_groups(c, who, list.v, list.n, err);
     }
-    buf_deinit(&names);
     return ok;
+}
+
+static bool check_named(struct ctl *c, const struct discovery_configs *d, struct consumer who, const char *where, struct err *err)
+{
+    struct str_list lists = discovery_configs_lists(d, c->arena);
+    for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
+        if (!check_lists(c, lists.v[i], who, where, err))
+            return false;
+    return check_groups(c, who, d->statics, d->statics_count, err);
 }
 
 bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, struct err *err)
 {
-    struct str_list lists = discovery_configs_lists(&job->discovery, c->arena);
-    const struct consumer who = { .job = job };
     struct str where = arena_printf(c->arena, "scrape job %s", bind_quote(job->job_name).text);
-    for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
-        if (!check_lists(c, lists.v[i], who, where.p, err))
-            return false;
-    return check_groups(c, who, job->discovery.statics, job->discovery.statics_count, err);
+    return check_named(c, &job->discovery, (struct consumer){ .job = job }, where.p, err);
 }
 
 bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am, struct err *err)
 {
-    const struct consumer who = { .alertmanager = am };
-    struct str_list lists = discovery_configs_lists(&am->discovery, c->arena);
-    for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
-        if (!check_lists(c, lists.v[i], who, "alertmanager config", err))
-            return false;
-    return check_groups(c, who, am->discovery.statics, am->discovery.statics_count, err);
+    return check_named(c, &am->discovery, (struct consumer){ .alertmanager = am }, "alertmanager config", err);
 }
 
 /* ---- what is found ---- */
@@ -207,11 +204,11 @@ static int show_targets(struct ctl *c, const struct scrape_config *job)
     return 0;
 }
 
-int promtool_check_sd(void *program)
+int promtool_check_sd(struct ctl *c)
 {
-    struct ctl *c = program;
     struct err err = { 0 };
-    struct config *config = promtool_load_config(c, c->f.config_file, &err);
+    const struct config_options options = { .path = c->f.config_file, .fs = fs_posix(), .tsdb_path_given = true };
+    struct config *config = ctl_load_config_file(c, options, NULL, &err);
     int code = 1;
     if (!config) {
         promtool_complain(c, "Cannot load config parsing YAML file %.*s: %s\n", STR_ARG(c->f.config_file), err.text);

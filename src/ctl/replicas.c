@@ -14,7 +14,7 @@ struct item {
 
 struct view {
     struct ctl *c;
-    struct str key_name;
+    const char *key_name;
     struct str *urls;
     bool *answered;
     size_t replicas_count;
@@ -23,22 +23,13 @@ struct view {
     size_t differences;
 };
 
-static bool read_item(struct view *v, struct str raw, struct item *out)
+static bool read_item(struct view *v, struct item *out)
 {
-    struct json_reader r;
-    struct str key;
-    json_reader_init(&r, raw, v->c->arena);
-    if (jr_object(&r))
-        while (jr_member(&r, &key)) {
-            bool ok = str_eq(key, v->key_name)       ? jr_str(&r, &out->key)
-                      : str_eq(key, STR("status"))   ? ctl_read_member(&r, STR("state"), &out->state)
-                      : str_eq(key, STR("labels"))   ? ctl_read_member(&r, STR("alertname"), &out->name)
-                      : str_eq(key, STR("comment"))  ? jr_str(&r, &out->name)
-                                                     : jr_skip(&r);
-            if (!ok)
-                break;
-        }
-    return jr_finish(&r, &v->c->err);
+    const struct ctl_member members[] = {
+        { v->key_name, .text = &out->key },         { "status.state", .text = &out->state },
+        { "labels.alertname", .text = &out->name }, { "comment", .text = &out->name },       { 0 },
+    };
+    return ctl_read_json(v->c->arena, out->raw, members, &v->c->err);
 }
 
 static bool add_items(struct view *v, struct str body, size_t replica)
@@ -50,7 +41,7 @@ static bool add_items(struct view *v, struct str body, size_t replica)
         while (jr_element(&r) && jr_raw(&r, &raw)) {
             ARENA_RESERVE(v->c->arena, v->items, v->capacity, v->count + 1);
             v->items[v->count] = (struct item){ .raw = raw, .replica = replica };
-            if (!read_item(v, raw, &v->items[v->count++]))
+            if (!read_item(v, &v->items[v->count++]))
                 return false;
         }
     return jr_finish(&r, &v->c->err);
@@ -134,7 +125,7 @@ static bool ask(struct view *v, struct str path, const char *shown, const char *
     return any;
 }
 
-bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation, struct str key, struct str *body)
+bool ctl_replicas_get(struct ctl *c, struct str path, const char *shown, const char *operation, const char *key, struct str *body)
 {
     if (!ctl_connect(c))
         return false;

@@ -2,6 +2,7 @@
 #include "ctl/alerts_int.h"
 #include "ctl/silences_int.h"
 
+#include "io/clock_io.h"
 #include "model/matcher_json.h"
 
 #include <pwd.h>
@@ -50,7 +51,7 @@ void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go
     c->err = kept; /* the silence is made, whatever this question came to */
     if (!known)
         return;
-    bool later = wire_time_cmp(start->t, ctl_now()) > 0;
+    bool later = wire_time_cmp(start->t, clock_wall()) > 0;
     if (n == 0 && !later)
         ctl_warn(c, STR("the silence mutes no alert now"));
     else
@@ -97,10 +98,7 @@ static bool send(struct ctl *c, const struct new_silence *s)
     jw_object(&w);
     if (s->annotations.n) {
         jw_key(&w, STR("annotations"));
-        jw_object(&w);
-        for (size_t i = 0; i < s->annotations.n; i++)
-            jw_kv(&w, s->annotations.v[i].name, s->annotations.v[i].value);
-        jw_object_end(&w);
+        labels_write_json(&w, s->annotations);
     }
     jw_kv(&w, STR("comment"), s->comment);
     jw_kv(&w, STR("createdBy"), c->f.author.p ? c->f.author : user_name(c->arena));
@@ -118,22 +116,16 @@ static bool send(struct ctl *c, const struct new_silence *s)
     return true;
 }
 
-static bool show_preview(struct ctl *c, const struct matchers *ms)
+int ctl_silence_add(struct ctl *c)
 {
-    struct str body;
-    return get_muted(c, ms, &body) && alerts_print(c, body);
-}
-
-int ctl_silence_add(void *program)
-{
-    struct ctl *c = program;
-    struct new_silence s = { .comment = c->f.comment, .start = { .t = ctl_now() } };
+    struct new_silence s = { .comment = c->f.comment, .start = { .t = clock_wall() } };
     s.end = s.start;
     bool ok = read_wanted_alerts(c, &s.matchers) && silence_read_span(c, &s.start, &s.end, true);
     if (ok && wire_time_cmp(s.start.t, s.end.t) > 0)
         ok = err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
     if (ok && c->f.preview) {
-        ok = show_preview(c, &s.matchers);
+        struct str body;
+        ok = get_muted(c, &s.matchers, &body) && alerts_print(c, body);
     } else {
         if (ok && c->f.require_comment && s.comment.n == 0)
             ok = err_set(&c->err, ERR_INVALID, "comment required by config");
@@ -143,11 +135,10 @@ int ctl_silence_add(void *program)
     return ok ? 0 : ctl_fail(c);
 }
 
-int ctl_alert_ack(void *program)
+int ctl_alert_ack(struct ctl *c)
 {
-    struct ctl *c = program;
     struct label until = { STR("until"), STR("resolved") };
-    struct new_silence s = { .comment = c->f.comment.n ? c->f.comment : STR("acknowledged"), .start = { .t = ctl_now() },
+    struct new_silence s = { .comment = c->f.comment.n ? c->f.comment : STR("acknowledged"), .start = { .t = clock_wall() },
                              .annotations = { &until, 1 } };
     s.end.t = wire_time_add_ms(s.start.t, ACK_MS);
     bool ok = read_wanted_alerts(c, &s.matchers) && send(c, &s);

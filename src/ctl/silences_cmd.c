@@ -3,6 +3,7 @@
 #include "ctl/silences_int.h"
 
 #include "http/url.h"
+#include "io/clock_io.h"
 #include "model/duration.h"
 
 #include <stdio.h>
@@ -10,71 +11,42 @@
 #include <unistd.h>
 
 #define IMPORT_WORKERS_MAX 1024
+#define NOT_JSON           "couldn't unmarshal input data, is it JSON?: "
 
 struct shown_silence {
     struct str raw, id, state, created_by, comment;
     struct go_time starts_at, ends_at, updated_at;
     size_t position; /* in the answer: among silences of one end it decides */
     struct str matchers_raw, annotations_raw;
-    struct matcher *matchers;
-    size_t matchers_count;
+    struct matchers matchers;
 };
-
-static bool read_matcher(struct json_reader *r, struct matcher *m)
-{
-    struct str key;
-    bool regex = false, equal = true;
-    if (!jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        bool ok = str_eq(key, STR("name"))      ? jr_str(r, &m->name)
-                  : str_eq(key, STR("value"))   ? jr_str(r, &m->value)
-                  : str_eq(key, STR("isRegex")) ? jr_bool(r, &regex)
-                  : str_eq(key, STR("isEqual")) ? jr_bool(r, &equal)
-                                                : jr_skip(r);
-        if (!ok)
-            return false;
-    }
-    m->op = regex ? (equal ? MATCH_RE : MATCH_NRE) : (equal ? MATCH_EQ : MATCH_NE);
-    return !r->failed;
-}
 
 static bool read_matchers(struct ctl *c, struct shown_silence *s)
 {
     struct json_reader r;
-    size_t n = 0;
+    size_t capacity = 0;
     json_reader_init(&r, s->matchers_raw, c->arena);
-    s->matchers = arena_alloc_array(c->arena, s->matchers_raw.n / 8 + 1, sizeof *s->matchers);
-    if (jr_array(&r))
-        while (jr_element(&r))
-            if (!read_matcher(&r, &s->matchers[n++]))
-                break;
-    s->matchers_count = n;
+    for (jr_array(&r); jr_element(&r);) {
+        ARENA_RESERVE(c->arena, s->matchers.v, capacity, s->matchers.n + 1);
+        struct matcher *m = &s->matchers.v[s->matchers.n++];
+        bool regex = false, equal = true;
+        ctl_read_object(&r, (struct ctl_member[]){ { "name", .text = &m->name }, { "value", .text = &m->value },
+                                                   { "isRegex", .flag = &regex }, { "isEqual", .flag = &equal }, { 0 } });
+        m->op = regex ? (equal ? MATCH_RE : MATCH_NRE) : (equal ? MATCH_EQ : MATCH_NE);
+    }
     return jr_finish(&r, &c->err);
 }
 
 static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *s)
 {
-    struct json_reader r;
-    struct str key;
+    const struct ctl_member members[] = {
+        { "id", .text = &s->id },              { "createdBy", .text = &s->created_by }, { "comment", .text = &s->comment },
+        { "startsAt", .time = &s->starts_at }, { "endsAt", .time = &s->ends_at },       { "updatedAt", .time = &s->updated_at },
+        { "status.state", .text = &s->state }, { "matchers", .raw = &s->matchers_raw }, { "annotations", .raw = &s->annotations_raw },
+        { 0 },
+    };
     *s = (struct shown_silence){ .raw = raw, .matchers_raw = STR("[]") };
-    json_reader_init(&r, raw, c->arena);
-    if (jr_object(&r))
-        while (jr_member(&r, &key)) {
-            bool ok = str_eq(key, STR("id"))            ? jr_str(&r, &s->id)
-                      : str_eq(key, STR("createdBy"))   ? jr_str(&r, &s->created_by)
-                      : str_eq(key, STR("comment"))     ? jr_str(&r, &s->comment)
-                      : str_eq(key, STR("startsAt"))    ? ctl_read_time(&r, &s->starts_at)
-                      : str_eq(key, STR("endsAt"))      ? ctl_read_time(&r, &s->ends_at)
-                      : str_eq(key, STR("updatedAt"))   ? ctl_read_time(&r, &s->updated_at)
-                      : str_eq(key, STR("status"))      ? ctl_read_member(&r, STR("state"), &s->state)
-                      : str_eq(key, STR("matchers"))    ? jr_raw(&r, &s->matchers_raw)
-                      : str_eq(key, STR("annotations")) ? jr_raw(&r, &s->annotations_raw)
-                                                        : jr_skip(&r);
-            if (!ok)
-                break;
-        }
-    return jr_finish(&r, &c->err) && read_matchers(c, s);
+    return ctl_read_json(c->arena, raw, members, &c->err) && read_matchers(c, s);
 }
 
 static bool read_silences(struct ctl *c, struct str body, struct shown_silence **out, size_t *count)
@@ -105,10 +77,10 @@ static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown
     struct buf b = { 0 };
     if (braces)
         buf_byte(&b, '{');
-    for (size_t i = 0; i < s->matchers_count; i++) {
+    for (size_t i = 0; i < s->matchers.n; i++) {
         if (i)
             buf_byte(&b, braces ? ',' : ' ');
-        const struct matcher *m = &s->matchers[i];
+        const struct matcher *m = &s->matchers.v[i];
         if (i == 0 && m->op == MATCH_EQ && m->value.n && str_eq(m->name, STR("alertname")) && ctl_terminal_columns(c))
             buf_str(&b, m->value);
         else
@@ -116,8 +88,7 @@ static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown
     }
     if (braces)
         buf_byte(&b, '}');
-    ctl_table_cell(t, buf_view(&b));
-    buf_deinit(&b);
+    ctl_table_take(t, &b);
 }
 
 static int by_end(const void *left, const void *right)
@@ -165,6 +136,11 @@ static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, 
 
 static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
 {
+    if (c->f.quiet) {
+        for (size_t i = 0; i < n; i++)
+            buf_printf(&c->out, "%.*s\n", STR_ARG(v[i].id));
+        return;
+    }
     if (str_eq(c->f.output, STR("json"))) {
         buf_byte(&c->out, '[');
         for (size_t i = 0; i < n; i++) {
@@ -178,14 +154,6 @@ static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
     if (n > 1)
         qsort(v, n, sizeof *v, by_end);
     print_table(c, v, n, str_eq(c->f.output, STR("extended")) ? WIDTH_EXTENDED : WIDTH_SIMPLE);
-}
-
-static void print_ids(struct ctl *c, const struct shown_silence *v, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        buf_str(&c->out, v[i].id);
-        buf_byte(&c->out, '\n');
-    }
 }
 
 /* ---- query ---- */
@@ -206,9 +174,8 @@ static bool wanted(const struct ctl *c, const struct shown_silence *s, struct wi
     return c->f.id.n == 0 || str_eq(s->id, c->f.id);
 }
 
-int ctl_silence_query(void *program)
+int ctl_silence_query(struct ctl *c)
 {
-    struct ctl *c = program;
     struct buf q = { 0 };
     struct str_list texts = ctl_matcher_texts(c);
     buf_c(&q, "/silences");
@@ -219,16 +186,13 @@ int ctl_silence_query(void *program)
     struct str path = arena_str_take(c->arena, &q), body;
     struct shown_silence *v;
     size_t n, kept = 0;
-    if (!ctl_replicas_get(c, path, "/silences", "getSilences", STR("id"), &body) || !read_silences(c, body, &v, &n))
+    if (!ctl_replicas_get(c, path, "/silences", "getSilences", "id", &body) || !read_silences(c, body, &v, &n))
         return ctl_fail(c);
-    struct wire_time now = ctl_now();
+    struct wire_time now = clock_wall();
     for (size_t i = 0; i < n; i++)
         if (wanted(c, &v[i], now))
             v[kept++] = v[i];
-    if (c->f.quiet)
-        print_ids(c, v, kept);
-    else
-        print_silences(c, v, kept);
+    print_silences(c, v, kept);
     return 0;
 }
 
@@ -251,23 +215,16 @@ bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end
     return true;
 }
 
-bool silence_read_new_id(struct ctl *c, struct str answer, struct str *id, struct err *err)
+static bool read_new_id(struct ctl *c, struct str answer, struct str *id, struct err *err)
 {
-    struct str key;
-    struct json_reader r;
-    json_reader_init(&r, answer, c->arena);
-    if (jr_object(&r))
-        while (jr_member(&r, &key))
-            if (!(str_eq(key, STR("silenceID")) ? jr_str(&r, id) : jr_skip(&r)))
-                break;
-    return jr_finish(&r, err);
+    return ctl_read_json(c->arena, answer, (struct ctl_member[]){ { "silenceID", .text = id }, { 0 } }, err);
 }
 
 bool silence_post(struct ctl *c, struct str body, struct str *id)
 {
     struct str answer;
     return ctl_api_ok(c, "POST", STR("/silences"), body, "/silences", "postSilences", &answer) &&
-           silence_read_new_id(c, answer, id, &c->err);
+           read_new_id(c, answer, id, &c->err);
 }
 
 /* ---- expire, update ---- */
@@ -280,14 +237,11 @@ static struct str silence_path(struct ctl *c, struct str id)
     return arena_str_take(c->arena, &b);
 }
 
-int ctl_silence_expire(void *program)
+int ctl_silence_expire(struct ctl *c)
 {
-    struct ctl *c = program;
     struct str answer;
-    if (c->f.ids.n == 0) {
-        err_set(&c->err, ERR_INVALID, "no silence IDs specified");
-        return ctl_fail(c);
-    }
+    if (c->f.ids.n == 0)
+        return ctl_refuse(c, "no silence IDs specified");
     for (size_t i = 0; i < c->f.ids.n; i++)
         if (!ctl_api_ok(c, "DELETE", silence_path(c, c->f.ids.v[i]), STR_EMPTY, "/silence/{silenceID}", "deleteSilence",
                         &answer))
@@ -349,27 +303,21 @@ static bool update_one(struct ctl *c, struct str id, struct shown_silence *s)
     else
         s->raw = silence_json(c, s, FORM_SHOWN);
     c->err = (struct err){ 0 };
-    silence_say_muted(c, &(struct matchers){ s->matchers, s->matchers_count }, &s->starts_at);
+    silence_say_muted(c, &s->matchers, &s->starts_at);
     return true;
 }
 
-int ctl_silence_update(void *program)
+int ctl_silence_update(struct ctl *c)
 {
-    struct ctl *c = program;
-    if (c->f.ids.n == 0) {
-        err_set(&c->err, ERR_INVALID, "no silence IDs specified");
-        return ctl_fail(c);
-    }
+    if (c->f.ids.n == 0)
+        return ctl_refuse(c, "no silence IDs specified");
     struct shown_silence *v = arena_alloc_array(c->arena, c->f.ids.n, sizeof *v);
     for (size_t i = 0; i < c->f.ids.n; i++) {
         if (!update_one(c, c->f.ids.v[i], &v[i]))
             return ctl_fail(c);
         v[i].position = i;
     }
-    if (c->f.quiet)
-        print_ids(c, v, c->f.ids.n);
-    else
-        print_silences(c, v, c->f.ids.n);
+    print_silences(c, v, c->f.ids.n);
     return 0;
 }
 
@@ -432,7 +380,7 @@ static void import_take(struct silence_import *im, struct import_worker *w)
     struct err err = q->err;
     struct str id = STR_EMPTY;
     bool ok = q->ok && ctl_answer_ok(&q->answer, "POST", STR("/silences"), "/silences", "postSilences", &err) &&
-              silence_read_new_id(c, q->answer.body, &id, &err);
+              read_new_id(c, q->answer.body, &id, &err);
     if (!ok && err.code == ERR_NOT_FOUND && !w->anew) {
         import_send(im, w, false);
         return;
@@ -470,51 +418,30 @@ static void import_one(struct silence_import *im, struct str raw)
     import_send(im, w, !im->c->f.force);
 }
 
-/* Go's json.Decoder words for what cannot begin an array. */
-static bool import_syntax(struct ctl *c, const struct err *why)
+int ctl_silence_import(struct ctl *c)
 {
-    return err_set(&c->err, ERR_INVALID, "couldn't unmarshal input data, is it JSON?: %s", why->text);
-}
-
-static void import_init(struct silence_import *im, struct ctl *c)
-{
-    int64_t n = c->f.workers < 1 ? 1 : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX : c->f.workers;
-    *im = (struct silence_import){ .c = c, .workers_count = (size_t)n };
-    im->workers = arena_alloc_array(c->arena, im->workers_count, sizeof *im->workers);
-}
-
-int ctl_silence_import(void *program)
-{
-    struct ctl *c = program;
-    struct silence_import im;
-    struct buf text = { 0 };
+    struct silence_import im = { .c = c };
     struct json_reader r;
     struct err why = { 0 };
-    struct str raw;
-    import_init(&im, c);
-    if (!ctl_read_file(c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text, &c->err)) {
-        buf_deinit(&text);
+    struct str text, raw;
+    im.workers_count = c->f.workers < 1 ? 1 : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX : (size_t)c->f.workers;
+    im.workers = arena_alloc_array(c->arena, im.workers_count, sizeof *im.workers);
+    if (!ctl_read_file(c, c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text, &c->err))
         return ctl_fail(c);
-    }
-    json_reader_init(&r, buf_view(&text), c->arena);
-    bool ok = true;
+
+    json_reader_init(&r, text, c->arena);
     enum jr_type first = jr_peek(&r);
-    if (first != JR_ARRAY && !r.failed && first != JR_NONE) {
-        err_set(&why, ERR_INVALID, "not at beginning of value");
-        ok = import_syntax(c, &why);
-    } else if (jr_array(&r)) {
-        /* Connected even for an empty list: who asks hears of a missing URL or a version that differs. */
-        ok = ctl_connect(c);
-        while (ok && jr_element(&r) && jr_raw(&r, &raw)) {
-            import_one(&im, raw);
-            ctl_progress(c, "importing silences", (double)r.at / (double)text.n);
-        }
-        import_wait(&im, true);
+    if (first != JR_ARRAY && !r.failed && first != JR_NONE) /* Go's json.Decoder words for what cannot begin an array */
+        return ctl_refuse(c, NOT_JSON "not at beginning of value");
+    /* Connected even for an empty list: who asks hears of a missing URL or a version that differs. */
+    if (jr_array(&r) && !ctl_connect(c))
+        return ctl_fail(c);
+    while (jr_element(&r) && jr_raw(&r, &raw)) {
+        import_one(&im, raw);
+        ctl_progress(c, "importing silences", (double)r.at / (double)text.n);
     }
-    if (ok && !jr_finish(&r, &why))
-        ok = import_syntax(c, &why);
-    if (ok && im.failed)
-        ok = err_set(&c->err, ERR_INVALID, "couldn't import %zu out of %zu silences", im.failed, im.total);
-    buf_deinit(&text);
-    return ok ? 0 : ctl_fail(c);
+    import_wait(&im, true);
+    if (!jr_finish(&r, &why))
+        return ctl_refuse(c, NOT_JSON "%s", why.text);
+    return im.failed ? ctl_refuse(c, "couldn't import %zu out of %zu silences", im.failed, im.total) : 0;
 }

@@ -8,7 +8,6 @@
 MUST_CHECK bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end, bool duration_given);
 /* `body` as the API takes it; *id is the silence's from now on. */
 MUST_CHECK bool silence_post(struct ctl *c, struct str body, struct str *id);
-MUST_CHECK bool silence_read_new_id(struct ctl *c, struct str answer, struct str *id, struct err *err);
 /* On stderr, how many alerts a silence that was made mutes: to a person, or with --verbose. */
 void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go_time *start);
 

@@ -26,6 +26,26 @@ void ctl_table_cell(struct ctl_table *t, struct str s)
     t->cells[t->count++] = arena_str(t->arena, s);
 }
 
+void ctl_table_take(struct ctl_table *t, struct buf *b)
+{
+    ctl_table_cell(t, buf_view(b));
+    buf_deinit(b);
+}
+
+void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded, struct buf *out)
+{
+    size_t widths[CTL_COLUMNS_MAX] = { 0 };
+    for (size_t i = 0; i < t->count; i++) {
+        size_t n = t->cells[i].n + gap > least ? t->cells[i].n + gap : least, *w = &widths[i % t->columns];
+        *w = n > *w ? n : *w;
+    }
+    for (size_t i = 0, k = 0; i < t->count; k = ++i % t->columns) {
+        buf_str(out, t->cells[i]);
+        buf_fill(out, ' ', k < padded ? widths[k] - t->cells[i].n : 0);
+        buf_c(out, k + 1 == t->columns ? "\n" : "");
+    }
+}
+
 /* What a table on a terminal has to fit, and what is left of a cell that has to give way. */
 #define CELL_RUNES_MIN 12
 

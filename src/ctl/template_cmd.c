@@ -2,46 +2,39 @@
 #include "ctl/ctl.h"
 
 #include "config/template_files.h"
+#include "io/clock_io.h"
 #include "io/fs_posix.h"
 #include "io/zones.h"
 #include "notify/default_templates.h"
 #include "notify/render_data.h"
 #include "template/template.h"
 
-static bool load_data(struct ctl *c, struct buf *text, struct render_data *data)
+static bool render(struct ctl *c, struct template_set *set)
 {
-    if (c->f.template_data.n == 0) {
-        render_data_sample(c->arena, ctl_now(), data);
-        return true;
-    }
-    return ctl_read_file(c->f.template_data, text, &c->err) &&
-           render_data_from_json(c->arena, buf_view(text), data, &c->err);
+    struct render_data data;
+    struct str text;
+    for (size_t i = 0; i < c->f.template_globs.n; i++)
+        if (!template_files_parse(set, fs_posix(), c->f.template_globs.v[i], &c->err))
+            return false;
+    if (c->f.template_data.n == 0)
+        render_data_sample(c->arena, clock_wall(), &data);
+    else if (!ctl_read_file(c, c->f.template_data, &text, &c->err) || !render_data_from_json(c->arena, text, &data, &c->err))
+        return false;
+
+    struct template_renderer *r = template_renderer_new(set);
+    const struct template_hooks hooks = { .route_labels = data.route_labels, .zone = zones_hook };
+    const struct template_run run = { .data = render_data_value(&data), .now = clock_wall(), .hooks = &hooks };
+    bool ok = (str_eq(c->f.template_type, STR("html")) ? template_render_html : template_render_text)(r, &run, c->f.template_text, &c->out, &c->err);
+    template_renderer_free(r);
+    return ok;
 }
 
-int ctl_template_render(void *program)
+int ctl_template_render(struct ctl *c)
 {
-    struct ctl *c = program;
     struct template_set *set = default_templates_new();
-    struct buf text = { 0 }, out = { 0 };
-    struct render_data data;
-    bool ok = true;
-    for (size_t i = 0; ok && i < c->f.template_globs.n; i++)
-        ok = template_files_parse(set, fs_posix(), c->f.template_globs.v[i], &c->err);
-    if (ok && load_data(c, &text, &data)) {
-        struct template_renderer *r = template_renderer_new(set);
-        const struct template_hooks hooks = { .route_labels = data.route_labels, .zone = zones_hook };
-        const struct template_run run = { .data = render_data_value(&data), .now = ctl_now(), .hooks = &hooks };
-        ok = str_eq(c->f.template_type, STR("html"))
-                 ? template_render_html(r, &run, c->f.template_text, &out, &c->err)
-                 : template_render_text(r, &run, c->f.template_text, &out, &c->err);
-        template_renderer_free(r);
-    } else {
-        ok = false;
-    }
-    if (ok)
-        buf_str(&c->out, buf_view(&out));
+    bool ok = render(c, set);
     template_set_release(set);
-    buf_deinit(&text);
-    buf_deinit(&out);
+    if (!ok)
+        buf_reset(&c->out);
     return ok ? 0 : ctl_fail(c);
 }

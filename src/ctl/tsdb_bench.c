@@ -1,19 +1,21 @@
 /* tsdb bench write: how fast the store takes samples. Label sets come from a file, one JSON object a line; scrapes are
  * simulated in batches of a target's size. */
-#include "ctl/tsdb.h"
 
-#include "base/mem.h"
+#include "base/stopwatch.h"
 #include "ctl/tsdb_int.h"
+#include "io/clock_io.h"
+#include "io/fs_posix.h"
 #include "json/reader.h"
 #include "model/duration.h"
 #include "model/labels.h"
+#include "tsdb/tsdb.h"
 
 #define SCRAPE_MS     15000
 #define BATCH         1000
 #define VALUE_STEP    1000
 
 struct bench {
-    struct arena arena;
+    struct arena *arena;
     struct labels *v;
     series_ref *refs;
     size_t n;
@@ -24,9 +26,9 @@ static bool read_line(struct bench *b, struct str line, struct err *err)
 {
     struct json_reader r;
     struct str key, value;
-    struct label *v = arena_alloc_array(&b->arena, line.n / 4 + 1, sizeof *v);
+    struct label *v = arena_alloc_array(b->arena, line.n / 4 + 1, sizeof *v);
     size_t n = 0;
-    json_reader_init(&r, line, &b->arena);
+    json_reader_init(&r, line, b->arena);
     jr_object(&r);
     while (jr_member(&r, &key)) {
         if (jr_str(&r, &value))
@@ -38,12 +40,12 @@ static bool read_line(struct bench *b, struct str line, struct err *err)
     return true;
 }
 
-static bool read_metrics(struct bench *b, const struct tsdb_bench *o, struct err *err)
+static bool read_metrics(struct bench *b, struct str rest, size_t most, struct err *err)
 {
-    struct str rest = o->input, line;
-    b->v = mem_alloc_array(o->metrics, sizeof *b->v);
-    b->refs = mem_alloc_array(o->metrics, sizeof *b->refs);
-    while (b->n < o->metrics && rest.n && str_split(&rest, '\n', &line)) {
+    struct str line;
+    b->v = arena_alloc_array(b->arena, most, sizeof *b->v);
+    b->refs = arena_alloc_array(b->arena, most, sizeof *b->refs);
+    while (b->n < most && rest.n && str_split(&rest, '\n', &line)) {
         if (line.n && !read_line(b, line, err))
             return false;
     }
@@ -77,36 +79,37 @@ static void stage(struct buf *out, const char *name, double seconds)
     buf_byte(out, '\n');
 }
 
-bool tsdb_verb_bench_write(struct fs *fs, const struct tsdb_bench *o, struct tsdb_verb_out *out, struct err *err)
+int ctl_tsdb_bench_write(struct ctl *c)
 {
-    struct bench b = { 0 };
-    struct tsdb *db = NULL;
-    struct tsdb_options options = { .fs = fs, .dir = o->dir, .retention_ms = INT64_C(15) * 86400000, .seed = 1 };
-    arena_init(&b.arena, ARENA_NO_LIMIT);
-    bool ok = read_metrics(&b, o, err) && (!fs_exists(fs, o->dir) || fs_remove_tree(fs, o->dir, err)) &&
-              tsdb_open(&options, o->now, &db, err);
-    if (ok) {
-        buf_c(out->buf, ">> start stage=ingestScrapes\n");
-        double from = o->seconds();
-        for (size_t i = 0; ok && i < o->scrapes; i++) {
-            ok = scrape(&b, tsdb_storage(db), (int64_t)(i + 1) * SCRAPE_MS, (double)(i * VALUE_STEP), err);
-            if (ok && tsdb_wants_maintenance(db))
-                tsdb_maintain(db, o->now, NULL);
+    const struct tsdb_options o = { .fs = fs_posix(), .dir = c->f.out_path, .retention_ms = INT64_C(15) * 86400000, .seed = 1 };
+    const wall_ms now = clock_wall_ms();
+    struct bench b = { .arena = c->arena };
+    struct tsdb *db;
+    struct str text;
+    if (c->f.tsdb_args.n == 0)
+        return ctl_refuse(c, "required argument 'file' not provided");
+    if (!ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err) || !read_metrics(&b, text, (size_t)c->f.metrics_count, &c->err) ||
+        (fs_exists(o.fs, o.dir) && !fs_remove_tree(o.fs, o.dir, &c->err)) || !tsdb_open(&o, now, &db, &c->err))
+        return ctl_fail(c);
+
+    buf_c(&c->out, ">> start stage=ingestScrapes\n");
+    struct stopwatch watch = stopwatch_start();
+    for (size_t i = 0; i < (size_t)c->f.scrapes_count; i++) {
+        if (!scrape(&b, tsdb_storage(db), (int64_t)(i + 1) * SCRAPE_MS, (double)(i * VALUE_STEP), &c->err)) {
+            tsdb_close(db);
+            return ctl_fail(c);
         }
-        double took = o->seconds() - from;
-        if (ok) {
-            stage(out->buf, "ingestScrapes", took);
-            buf_printf(out->buf, " > total samples: %llu\n > samples/sec: %.0f\n", (unsigned long long)b.samples,
-                       (double)b.samples / (took > 0 ? took : 1));
-            buf_c(out->buf, ">> start stage=stopStorage\n");
-            from = o->seconds();
-        }
-        tsdb_close(db);
-        if (ok)
-            stage(out->buf, "stopStorage", o->seconds() - from);
+        if (tsdb_wants_maintenance(db))
+            tsdb_maintain(db, now, NULL);
     }
-    mem_free(b.v);
-    mem_free(b.refs);
-    arena_deinit(&b.arena);
-    return ok && tsdb_verb_flush(out, true, err);
+    double took = stopwatch_seconds(watch);
+    stage(&c->out, "ingestScrapes", took);
+    buf_printf(&c->out, " > total samples: %llu\n > samples/sec: %.0f\n", (unsigned long long)b.samples,
+               (double)b.samples / (took > 0 ? took : 1));
+
+    buf_c(&c->out, ">> start stage=stopStorage\n");
+    watch = stopwatch_start();
+    tsdb_close(db);
+    stage(&c->out, "stopStorage", stopwatch_seconds(watch));
+    return tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
 }

@@ -1,11 +1,14 @@
 /* tsdb list, analyze and create-blocks-from openmetrics. */
-#include "ctl/tsdb.h"
 
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
+#include "block/file.h"
+#include "crypto/aead.h"
 #include "ctl/tsdb_int.h"
 #include "expfmt/parse.h"
+#include "io/clock_io.h"
+#include "io/fs_posix.h"
 #include "model/duration.h"
 #include "model/sizes.h"
 #include "promql/promql.h"
@@ -22,10 +25,6 @@
 
 /* ---- tables ---- */
 
-struct row {
-    struct buf cells[COLUMNS];
-};
-
 static void write_time(struct buf *b, int64_t ms, bool human)
 {
     struct civil c;
@@ -37,70 +36,42 @@ static void write_time(struct buf *b, int64_t ms, bool human)
     buf_printf(b, "%04lld-%02d-%02d %02d:%02d:%02d +0000 UTC", (long long)c.year, c.month, c.day, c.hour, c.minute, c.second);
 }
 
-static void row_of(const struct tsdb_block_info *i, bool human, struct row *r)
+static void add_row(struct ctl_table *t, const struct tsdb_block_info *i, bool human)
 {
-    buf_str(&r->cells[0], i->ulid);
-    write_time(&r->cells[1], i->mint, human);
-    write_time(&r->cells[2], i->maxt, human);
-    go_duration_write(&r->cells[3], (i->maxt - i->mint) * 1000000);
-    buf_u64(&r->cells[4], i->samples);
-    buf_u64(&r->cells[5], i->chunks);
-    buf_u64(&r->cells[6], i->series);
-    (human ? size_write : buf_i64)(&r->cells[7], (int64_t)i->size_bytes);
+    struct buf cells[COLUMNS] = { 0 };
+    buf_str(&cells[0], i->ulid);
+    write_time(&cells[1], i->mint, human);
+    write_time(&cells[2], i->maxt, human);
+    go_duration_write(&cells[3], (i->maxt - i->mint) * 1000000);
+    buf_u64(&cells[4], i->samples);
+    buf_u64(&cells[5], i->chunks);
+    buf_u64(&cells[6], i->series);
+    (human ? size_write : buf_i64)(&cells[7], (int64_t)i->size_bytes);
+    for (size_t k = 0; k < COLUMNS; k++)
+        ctl_table_take(t, &cells[k]);
 }
 
-static void write_rows(struct buf *out, const struct row *rows, size_t n)
-{
-    size_t widths[COLUMNS] = { 0 };
-    for (size_t i = 0; i < n; i++) {
-        for (size_t k = 0; k < COLUMNS; k++) {
-            size_t w = rows[i].cells[k].n + COLUMN_GAP;
-            w = w < COLUMN_MIN ? COLUMN_MIN : w;
-            widths[k] = w > widths[k] ? w : widths[k];
-        }
-    }
-    for (size_t i = 0; i < n; i++) {
-        for (size_t k = 0; k < COLUMNS; k++) {
-            buf_str(out, buf_view(&rows[i].cells[k]));
-            if (k + 1 < COLUMNS)
-                buf_fill(out, ' ', widths[k] - rows[i].cells[k].n);
-        }
-        buf_byte(out, '\n');
-    }
-}
-
-static void write_blocks(struct buf *out, const struct tsdb_block_info *v, size_t n, bool header, bool human)
+static void write_blocks(struct ctl *c, const struct tsdb_block_info *v, size_t n, bool header)
 {
     static const char *const names[COLUMNS] = { "BLOCK ULID", "MIN TIME",   "MAX TIME",   "DURATION",
                                                 "NUM SAMPLES", "NUM CHUNKS", "NUM SERIES", "SIZE" };
-    struct row *rows = mem_alloc_array(n + 1, sizeof *rows);
-    size_t count = 0;
-    if (header) {
-        for (size_t k = 0; k < COLUMNS; k++)
-            buf_c(&rows[0].cells[k], names[k]);
-        count++;
-    }
+    struct ctl_table t;
+    ctl_table_init(&t, c->arena, COLUMNS);
+    for (size_t k = 0; header && k < COLUMNS; k++)
+        ctl_table_cell(&t, str_c(names[k]));
     for (size_t i = 0; i < n; i++)
-        row_of(&v[i], human, &rows[count++]);
-    write_rows(out, rows, count);
-    for (size_t i = 0; i < count; i++) {
-        for (size_t k = 0; k < COLUMNS; k++)
-            buf_deinit(&rows[i].cells[k]);
-    }
-    mem_free(rows);
+        add_row(&t, &v[i], c->f.human);
+    ctl_table_write_plain(&t, COLUMN_GAP, COLUMN_MIN, COLUMNS - 1, &c->out);
 }
 
-bool tsdb_verb_list(struct fs *fs, struct str dir, bool human, struct tsdb_verb_out *out, struct err *err)
+int ctl_tsdb_list(struct ctl *c)
 {
-    struct arena a;
     struct tsdb_block_info *v;
     size_t n;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = tsdb_list_blocks(fs, dir, &a, &v, &n, err);
-    if (ok)
-        write_blocks(out->buf, v, n, true, human);
-    arena_deinit(&a);
-    return ok && tsdb_verb_flush(out, true, err);
+    if (!tsdb_list_blocks(fs_posix(), tsdb_verb_dir(c, 0), c->arena, &v, &n, &c->err))
+        return ctl_fail(c);
+    write_blocks(c, v, n, true);
+    return tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
 }
 
 /* ---- analyze ---- */
@@ -172,7 +143,7 @@ static void write_compaction(struct buf *out, struct tsdb_analysis *x)
     buf_deinit(&title);
 }
 
-static void write_analysis(struct buf *out, const struct tsdb_analyze *o, struct tsdb_analysis *x)
+static void write_analysis(struct buf *out, const struct ctl_flags *o, struct tsdb_analysis *x)
 {
     buf_printf(out, "Block ID: %.*s\nDuration: ", STR_ARG(x->block.ulid));
     go_duration_write(out, (x->block.maxt - x->block.mint) * 1000000);
@@ -193,28 +164,28 @@ static void write_analysis(struct buf *out, const struct tsdb_analyze *o, struct
         write_compaction(out, x);
 }
 
-bool tsdb_verb_analyze(struct fs *fs, const struct tsdb_analyze *o, struct tsdb_verb_out *out, struct err *err)
+int ctl_tsdb_analyze(struct ctl *c)
 {
-    struct arena a;
+    const struct ctl_flags *f = &c->f;
+    const struct str block = f->tsdb_args.n > 1 ? f->tsdb_args.v[1] : STR_EMPTY; /* empty: the last one */
     struct matchers ms = { 0 };
     struct tsdb_analysis x = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = (o->match.n == 0 || promql_parse_selector(&a, o->match, &ms, err)) &&
-              tsdb_analyze_block(fs, o->dir, o->block, o->match.n ? &ms : NULL, o->limit, o->extended, &a, &x, err);
+    bool ok = (f->match.n == 0 || promql_parse_selector(c->arena, f->match, &ms, &c->err)) &&
+              tsdb_analyze_block(fs_posix(), tsdb_verb_dir(c, 0), block, f->match.n ? &ms : NULL, f->limit > 0 ? (size_t)f->limit : 0,
+                                 f->extended, c->arena, &x, &c->err);
     if (ok)
-        write_analysis(out->buf, o, &x);
+        write_analysis(&c->out, f, &x);
     tsdb_analysis_deinit(&x);
     matchers_deinit(&ms);
-    arena_deinit(&a);
-    return ok && tsdb_verb_flush(out, true, err);
+    return ok && tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
 }
 
 /* ---- create-blocks-from openmetrics ---- */
 
 struct import {
-    struct fs *fs;
-    const struct tsdb_backfill *o;
-    struct tsdb_verb_out *out;
+    struct ctl *ctl;
+    struct str text, dir;
+    bool aloud, has_head; /* the table of blocks */
     struct expfmt_parser parser;
     struct label *custom;
     size_t custom_count;
@@ -228,12 +199,12 @@ struct import {
 
 static bool next_entry(struct import *im, enum expfmt_entry *e, struct err *err)
 {
-    if (im->out->progress && im->entries++ % SAMPLES_A_BATCH == 0 && im->o->input.n) {
-        double read = (double)im->parser.at / (double)im->o->input.n;
+    if (im->aloud && im->entries++ % SAMPLES_A_BATCH == 0 && im->text.n) {
+        double read = (double)im->parser.at / (double)im->text.n;
         if (im->ranges > 0)
-            im->out->progress(im->out->arg, "writing blocks", (im->ranges_done + read) / im->ranges);
+            ctl_progress(im->ctl, "writing blocks", (im->ranges_done + read) / im->ranges);
         else
-            im->out->progress(im->out->arg, "reading", read);
+            ctl_progress(im->ctl, "reading", read);
     }
     return expfmt_next(&im->parser, e, err);
 }
@@ -251,7 +222,7 @@ static bool find_times(struct import *im, int64_t *mint, int64_t *maxt, struct e
     enum expfmt_entry e = EXPFMT_COMMENT;
     *mint = INT64_MAX;
     *maxt = INT64_MIN;
-    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->o->input);
+    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->text);
     while (e != EXPFMT_END) {
         if (!next_entry(im, &e, err))
             return err_wrap(err, "getting min and max timestamp: next");
@@ -298,7 +269,7 @@ static bool append_range(struct import *im, struct tsdb_builder *b, int64_t t, i
     size_t samples = 0;
     if (!tsdb_builder_appender(b, &a, err))
         return false;
-    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->o->input);
+    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->text);
     im->parser.keep_bounds = true; /* what was stored under "10" is found under "10" again */
     while (e != EXPFMT_END) {
         if (!next_entry(im, &e, err)) {
@@ -332,35 +303,31 @@ static bool append_range(struct import *im, struct tsdb_builder *b, int64_t t, i
     return append_commit(a, err) || err_wrap(err, "commit");
 }
 
-static bool make_block(struct import *im, int64_t t, int64_t *next, bool *header, struct err *err)
+static bool make_block(struct import *im, int64_t t, int64_t *next, struct err *err)
 {
     struct tsdb_block_info info;
     /* Twice as long as the block: an appender takes nothing older than half a block before the newest sample. */
-    struct tsdb_builder *b = tsdb_builder_new(im->fs, im->o->dir, 2 * im->block_ms, im->now++, &im->rng, err);
+    struct tsdb_builder *b = tsdb_builder_new(fs_posix(), im->dir, 2 * im->block_ms, im->now++, &im->rng, err);
     if (!b)
         return err_wrap(err, "block writer");
     if (!append_range(im, b, t, next, err)) {
         tsdb_builder_abandon(b);
         return false;
     }
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = tsdb_builder_finish(b, &a, &info, err);
-    if (!ok) {
-        err_wrap(err, "flush");
-    } else if (info.ulid.n && !im->o->quiet) {
-        write_blocks(im->out->buf, &info, 1, *header, im->o->human);
-        *header = false;
+    if (!tsdb_builder_finish(b, &im->arena, &info, err))
+        return err_wrap(err, "flush");
+    if (info.ulid.n && im->aloud && !im->ctl->f.quiet) {
+        write_blocks(im->ctl, &info, 1, !im->has_head);
+        im->has_head = true;
     }
-    arena_deinit(&a);
-    return ok;
+    return true;
 }
 
 static bool custom_labels(struct import *im, struct err *err)
 {
-    im->custom = mem_alloc_array(im->o->labels_count, sizeof *im->custom);
-    for (size_t i = 0; i < im->o->labels_count; i++) {
-        struct str text = im->o->labels[i];
+    im->custom = arena_alloc_array(im->ctl->arena, im->ctl->f.labels.n, sizeof *im->custom);
+    for (size_t i = 0; i < im->ctl->f.labels.n; i++) {
+        struct str text = im->ctl->f.labels.v[i];
         size_t equal = str_find_byte(text, '=');
         if (equal == STR_NPOS)
             return err_set(err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
@@ -369,25 +336,40 @@ static bool custom_labels(struct import *im, struct err *err)
     return true;
 }
 
-bool tsdb_verb_create_blocks(struct fs *fs, const struct tsdb_backfill *o, struct tsdb_verb_out *out, struct err *err)
+bool tsdb_verb_import(struct ctl *c, struct str text, struct str dir, enum import_voice voice)
 {
-    struct import im = { .fs = fs, .o = o, .out = out, .block_ms = tsdb_verb_block_length(o->max_block_ms), .now = o->now };
+    struct import im = { .ctl = c, .text = text, .dir = dir, .aloud = voice == IMPORT_ALOUD,
+                         .block_ms = tsdb_verb_block_length(c->f.max_block_duration_ms), .now = clock_wall_ms() };
     int64_t mint = 0, maxt = 0, next = INT64_MIN;
-    bool header = true;
-    rng_seed(&im.rng, o->seed);
+    uint64_t seed;
+    crypto_init();
+    crypto_random(&seed, sizeof seed);
+    rng_seed(&im.rng, seed);
     arena_init(&im.arena, ARENA_NO_LIMIT);
-    bool ok = custom_labels(&im, err) && find_times(&im, &mint, &maxt, err) && fs_mkdir_all(fs, o->dir, err);
+    bool ok = custom_labels(&im, &c->err) && find_times(&im, &mint, &maxt, &c->err) && fs_mkdir_all(fs_posix(), dir, &c->err);
     im.ranges = (double)(maxt / im.block_ms - mint / im.block_ms + 1);
     for (int64_t t = im.block_ms * (mint / im.block_ms); ok && t <= maxt; t += im.block_ms, im.ranges_done++) {
         if (next != INT64_MIN && next >= t + im.block_ms)
             continue; /* nothing in this range */
         next = INT64_MAX;
-        ok = make_block(&im, t, &next, &header, err) && tsdb_verb_flush(out, false, err);
-        if (!ok)
-            err_wrap(err, "process blocks");
+        ok = (make_block(&im, t, &next, &c->err) && tsdb_verb_flush(c, false)) || err_wrap(&c->err, "process blocks");
     }
     expfmt_parser_deinit(&im.parser);
     arena_deinit(&im.arena);
-    mem_free(im.custom);
-    return ok && tsdb_verb_flush(out, true, err);
+    return ok;
+}
+
+int ctl_tsdb_create_blocks(struct ctl *c)
+{
+    struct file_map file = { 0 };
+    struct err ignored;
+    if (c->f.tsdb_args.n == 0)
+        return ctl_refuse(c, "required argument 'input file' not provided");
+    /* Months of samples are gigabytes: a file is mapped, and only what comes through a pipe has a limit. */
+    bool mapped = file_map_open(&file, fs_posix(), c->f.tsdb_args.v[0], &ignored) && file.map.n > 0;
+    struct str text = str_of((const char *)file.map.p, file.map.n);
+    bool ok = (mapped || ctl_read_file(c, c->f.tsdb_args.v[0], &text, &c->err)) &&
+              tsdb_verb_import(c, text, tsdb_verb_dir(c, 1), IMPORT_ALOUD) && tsdb_verb_flush(c, true);
+    file_map_close(&file);
+    return ok ? 0 : ctl_fail(c);
 }

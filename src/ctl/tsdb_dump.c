@@ -1,9 +1,9 @@
 /* tsdb dump and dump-openmetrics: every sample of the series that match, in label order, one a line; as JSON, only their
  * labels. */
-#include "ctl/tsdb.h"
 
 #include "base/num.h"
 #include "ctl/tsdb_int.h"
+#include "io/fs_posix.h"
 #include "json/writer.h"
 #include "model/labels.h"
 #include "promql/promql.h"
@@ -12,19 +12,21 @@
 
 #define OUT_BYTES (64u << 10)
 
-bool tsdb_verb_flush(struct tsdb_verb_out *out, bool all, struct err *err)
+enum dump_format { DUMP_PROM, DUMP_JSON, DUMP_OPENMETRICS };
+
+struct str tsdb_verb_dir(const struct ctl *c, size_t i)
 {
-    if (!out->flush || (!all && out->buf->n < OUT_BYTES))
-        return true;
-    return out->flush(out->arg, out->buf, err);
+    return i < c->f.tsdb_args.n ? c->f.tsdb_args.v[i] : STR("data/");
 }
 
-bool tsdb_verb_open(struct fs *fs, struct str dir, struct tsdb **db, struct err *err)
+bool tsdb_verb_flush(struct ctl *c, bool all)
 {
-    if (!fs_exists(fs, dir))
-        return err_set(err, ERR_NOT_FOUND, "opening the db dir: stat %.*s: no such file or directory", STR_ARG(dir));
-    struct tsdb_options o = { .fs = fs, .dir = dir, .read_only = true, .no_lock = true, .seed = 1 };
-    return tsdb_open(&o, 0, db, err);
+    if (!all && c->out.n < OUT_BYTES)
+        return true;
+    ctl_progress_erase(c);
+    bool ok = ctl_write(stdout, buf_view(&c->out));
+    buf_reset(&c->out);
+    return ok || err_set(&c->err, ERR_IO, "write /dev/stdout: failed");
 }
 
 static void write_json(struct buf *out, struct labels ls)
@@ -35,30 +37,30 @@ static void write_json(struct buf *out, struct labels ls)
     buf_byte(out, '\n');
 }
 
-static bool write_prom(struct tsdb_verb_out *out, struct labels ls, const struct columns *c, struct err *err)
+static bool write_prom(struct ctl *ctl, struct labels ls, const struct columns *c)
 {
     struct buf text = { 0 };
     bool ok = true;
     labels_write_prometheus(&text, ls);
     for (size_t i = 0, k = 0; ok && (i < c->n || k < c->hn);) {
         bool is_float = k == c->hn || (i < c->n && c->t[i] <= c->ht[k]);
-        buf_str(out->buf, buf_view(&text));
-        buf_byte(out->buf, ' ');
+        buf_str(&ctl->out, buf_view(&text));
+        buf_byte(&ctl->out, ' ');
         if (is_float)
-            num_write_f64(out->buf, c->v[i], 'g', -1);
+            num_write_f64(&ctl->out, c->v[i], 'g', -1);
         else
-            float_histogram_write(out->buf, c->h[k]);
-        buf_printf(out->buf, " %lld\n", (long long)(is_float ? c->t[i] : c->ht[k]));
+            float_histogram_write(&ctl->out, c->h[k]);
+        buf_printf(&ctl->out, " %lld\n", (long long)(is_float ? c->t[i] : c->ht[k]));
         i += is_float;
         k += !is_float;
-        ok = tsdb_verb_flush(out, false, err);
+        ok = tsdb_verb_flush(ctl, false);
     }
     buf_deinit(&text);
     return ok;
 }
 
 /* name{labels without the name} value seconds */
-static bool write_openmetrics(struct tsdb_verb_out *out, struct labels ls, const struct columns *c, struct err *err)
+static bool write_openmetrics(struct ctl *ctl, struct labels ls, const struct columns *c)
 {
     struct buf text = { 0 };
     struct str name = labels_get(ls, STR("__name__"));
@@ -75,13 +77,13 @@ static bool write_openmetrics(struct tsdb_verb_out *out, struct labels ls, const
     }
     buf_byte(&text, '}');
     for (size_t i = 0; ok && i < c->n; i++) {
-        buf_str(out->buf, buf_view(&text));
-        buf_byte(out->buf, ' ');
-        num_write_f64(out->buf, c->v[i], 'g', -1);
-        buf_byte(out->buf, ' ');
-        num_write_f64(out->buf, (double)c->t[i] / 1000, 'f', 3);
-        buf_byte(out->buf, '\n');
-        ok = tsdb_verb_flush(out, false, err);
+        buf_str(&ctl->out, buf_view(&text));
+        buf_byte(&ctl->out, ' ');
+        num_write_f64(&ctl->out, c->v[i], 'g', -1);
+        buf_byte(&ctl->out, ' ');
+        num_write_f64(&ctl->out, (double)c->t[i] / 1000, 'f', 3);
+        buf_byte(&ctl->out, '\n');
+        ok = tsdb_verb_flush(ctl, false);
     }
     buf_deinit(&text);
     return ok;
@@ -102,66 +104,64 @@ void tsdb_verb_quote(struct buf *out, struct str s)
     buf_byte(out, '"');
 }
 
-static bool write_set(const struct tsdb_dump *o, struct series_set *set, struct tsdb_verb_out *out, struct err *err)
+static bool write_set(struct ctl *c, enum dump_format format, struct series_set *set)
 {
-    struct columns c = { 0 };
+    struct columns samples = { 0 };
     struct series *s = NULL;
-    bool ok;
-    while ((ok = series_set_next(set, &s, err)) && s) {
-        columns_reset(&c);
-        ok = series_read(s, o->mint, o->maxt, &c, err);
-        if (ok && o->format == TSDB_DUMP_JSON && (c.n || c.hn))
-            write_json(out->buf, s->labels);
-        else if (ok && o->format == TSDB_DUMP_PROM)
-            ok = write_prom(out, s->labels, &c, err);
-        else if (ok && o->format == TSDB_DUMP_OPENMETRICS)
-            ok = write_openmetrics(out, s->labels, &c, err);
-        if (!ok || !tsdb_verb_flush(out, false, err)) {
-            ok = false;
-            break;
-        }
+    bool ok = true;
+    while (ok && (ok = series_set_next(set, &s, &c->err)) && s) {
+        columns_reset(&samples);
+        ok = series_read(s, c->f.min_time, c->f.max_time, &samples, &c->err);
+        if (ok && format != DUMP_JSON)
+            ok = (format == DUMP_PROM ? write_prom : write_openmetrics)(c, s->labels, &samples);
+        else if (ok && (samples.n || samples.hn))
+            write_json(&c->out, s->labels);
+        ok = ok && tsdb_verb_flush(c, false);
     }
-    columns_deinit(&c);
+    columns_deinit(&samples);
     return ok;
 }
 
-/* What the selectors name, each series once. `ms` has room for them, or for one when there are none; it is released by
- * the caller after the set was read. */
-static bool select_all(const struct tsdb_dump *o, struct querier *q, struct arena *a, struct matchers *ms,
-                       struct series_set **set, struct err *err)
+/* What the selectors name, each series once; without any, all. */
+static bool write_selected(struct ctl *c, enum dump_format format, struct querier *q)
 {
-    size_t n = o->matches_count ? o->matches_count : 1;
-    struct series_set **sets = arena_alloc_array(a, n, sizeof(struct series_set *));
-    for (size_t i = 0; i < n; i++) {
-        if ((o->matches_count && !promql_parse_selector(a, o->matches[i], &ms[i], err)) ||
-            !querier_select(q, &ms[i], NULL, &sets[i], err))
-            return false;
-    }
-    *set = merge_series_sets(a, sets, n);
-    return true;
+    const struct str_list selectors = c->f.matchers;
+    const size_t n = selectors.n ? selectors.n : 1;
+    struct matchers *ms = arena_alloc_array(c->arena, n, sizeof *ms);
+    struct series_set **sets = arena_alloc_array(c->arena, n, sizeof(struct series_set *));
+    bool ok = true;
+    for (size_t i = 0; ok && i < n; i++)
+        ok = (selectors.n == 0 || promql_parse_selector(c->arena, selectors.v[i], &ms[i], &c->err)) &&
+             querier_select(q, &ms[i], NULL, &sets[i], &c->err);
+    ok = ok && write_set(c, format, merge_series_sets(c->arena, sets, n));
+    querier_close(q);
+    for (size_t i = 0; i < n; i++)
+        matchers_deinit(&ms[i]);
+    return ok;
 }
 
-bool tsdb_verb_dump(struct fs *fs, const struct tsdb_dump *o, struct tsdb_verb_out *out, struct err *err)
+static int dump(struct ctl *c, enum dump_format format)
 {
+    const struct tsdb_options o = { .fs = fs_posix(), .dir = tsdb_verb_dir(c, 0), .read_only = true, .no_lock = true, .seed = 1 };
     struct tsdb *db;
-    struct arena a;
     struct querier *q;
-    struct series_set *set;
-    if (!tsdb_verb_open(fs, o->dir, &db, err))
-        return false;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = storage_querier(tsdb_storage(db), &a, o->mint, o->maxt, &q, err);
-    if (ok) {
-        struct matchers *ms = arena_alloc_array(&a, o->matches_count + 1, sizeof *ms);
-        memset(ms, 0, (o->matches_count + 1) * sizeof *ms);
-        ok = select_all(o, q, &a, ms, &set, err) && write_set(o, set, out, err);
-        querier_close(q);
-        for (size_t i = 0; i < o->matches_count; i++)
-            matchers_deinit(&ms[i]);
-    }
-    if (ok && o->format == TSDB_DUMP_OPENMETRICS)
-        buf_c(out->buf, "# EOF\n");
-    arena_deinit(&a);
+    if (!fs_exists(o.fs, o.dir))
+        return ctl_refuse(c, "opening the db dir: stat %.*s: no such file or directory", STR_ARG(o.dir));
+    if (!tsdb_open(&o, 0, &db, &c->err))
+        return ctl_fail(c);
+    bool ok = storage_querier(tsdb_storage(db), c->arena, c->f.min_time, c->f.max_time, &q, &c->err) && write_selected(c, format, q);
+    if (ok && format == DUMP_OPENMETRICS)
+        buf_c(&c->out, "# EOF\n");
     tsdb_close(db);
-    return ok && tsdb_verb_flush(out, true, err);
+    return ok && tsdb_verb_flush(c, true) ? 0 : ctl_fail(c);
+}
+
+int ctl_tsdb_dump(struct ctl *c)
+{
+    return dump(c, str_eq(c->f.format, STR("seriesjson")) ? DUMP_JSON : DUMP_PROM);
+}
+
+int ctl_tsdb_dump_openmetrics(struct ctl *c)
+{
+    return dump(c, DUMP_OPENMETRICS);
 }

@@ -4,11 +4,11 @@
  * All that is wrong is gathered as text, one piece a fault, and told when the file is done. */
 #include "ctl/unit_test_int.h"
 
-#include "base/glob.h"
 #include "base/map.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "config/config.h"
+#include "io/clock_io.h"
 #include "io/fs_posix.h"
 #include "model/duration.h"
 #include "promql/testscript.h"
@@ -27,14 +27,13 @@
 struct faults {
     struct arena *arena;
     struct str *v;
-    size_t n;
+    size_t n, capacity;
 };
 static void PRINTF_LIKE(2, 3) fault(struct faults *f, const char *fmt, ...)
 {
     if (f->n == FAULTS_MAX)
         return;
-    if (!f->v)
-        f->v = arena_alloc_array(f->arena, FAULTS_MAX, sizeof *f->v);
+    ARENA_RESERVE(f->arena, f->v, f->capacity, f->n + 1);
     va_list ap;
     va_start(ap, fmt);
     f->v[f->n++] = arena_vprintf(f->arena, fmt, ap);
@@ -54,20 +53,6 @@ struct loaded_files {
     size_t n;
 };
 
-/* Each pattern's files, relative to the folder of the test. */
-static bool find_files(struct ctl *c, struct str base, struct str_list patterns, struct buf *names, struct err *err)
-{
-    for (size_t i = 0; i < patterns.n; i++) {
-        size_t before = names->n;
-        struct str pattern = http_join_dir(c->arena, base, patterns.v[i]);
-        if (!glob_list(fs_posix(), pattern, names, err))
-            return false;
-        if (names->n == before)
-            promtool_complain(c, "  WARNING: no file match pattern %.*s\n", STR_ARG(pattern));
-    }
-    return true;
-}
-
 static bool **no_results(struct arena *a, const struct rule_file *f)
 {
     bool **v = arena_alloc_array(a, f->groups_count, sizeof(bool *));
@@ -76,36 +61,30 @@ static bool **no_results(struct arena *a, const struct rule_file *f)
     return v;
 }
 
+/* Each pattern's files, relative to the folder of the test. */
 static bool load_files(struct ctl *c, struct str base, struct str_list patterns, struct loaded_files *out, struct err *err)
 {
     const struct rule_file_options options = { .features = c->promql_features, .ignores_unknown = c->f.p.ignore_unknown };
-    struct buf names = { 0 };
-    bool ok = find_files(c, base, patterns, &names, err);
-    struct str all = arena_str(c->arena, buf_view(&names)), name;
-    size_t count = 0;
-    buf_deinit(&names);
-    for (size_t i = 0; i < all.n; i++)
-        count += all.p[i] == '\0';
-    out->v = arena_alloc_array(c->arena, count, sizeof *out->v);
-    while (ok && all.n && str_split(&all, '\0', &name)) {
-        struct loaded_file *f = &out->v[out->n];
-        struct buf text = { 0 };
-        f->path = name;
-        ok = ctl_read_file(name, &text, err);
-        if (ok) {
-            f->ok = rule_file_parse(&f->rules, buf_view(&text), &options);
-            f->had_result = no_results(c->arena, &f->rules);
-            out->n++;
-        }
-        buf_deinit(&text);
+    struct promtool_files files = { 0 };
+    for (size_t i = 0; i < patterns.n; i++) {
+        size_t before = files.n;
+        struct str pattern = http_join_dir(c->arena, base, patterns.v[i]);
+        if (!promtool_glob(c, pattern, &files, err))
+            return false;
+        if (files.n == before)
+            promtool_complain(c, "  WARNING: no file match pattern %.*s\n", STR_ARG(pattern));
     }
-    return ok;
-}
-
-static void free_files(struct loaded_files *files)
-{
-    for (size_t i = 0; i < files->n; i++)
-        rule_file_deinit(&files->v[i].rules);
+    out->v = arena_alloc_array(c->arena, files.n, sizeof *out->v);
+    for (; out->n < files.n; out->n++) {
+        struct loaded_file *f = &out->v[out->n];
+        struct str text;
+        f->path = files.v[out->n];
+        if (!ctl_read_file(c, f->path, &text, err))
+            return false;
+        f->ok = rule_file_parse(&f->rules, text, &options);
+        f->had_result = no_results(c->arena, &f->rules);
+    }
+    return true;
 }
 
 /* ---- one test ---- */
@@ -401,7 +380,7 @@ static bool same_alerts(const struct shown_alerts *a, const struct shown_alerts 
 {
     bool same = a->n == b->n;
     for (size_t i = 0; same && i < a->n; i++)
-        same = labels_eq(a->v[i].labels, b->v[i].labels) && labels_eq(a->v[i].annotations, b->v[i].annotations);
+        same = shown_cmp(&a->v[i], &b->v[i]) == 0;
     return same;
 }
 
@@ -726,14 +705,12 @@ static void test_one(struct ctl *c, const struct test_file *file, size_t number,
                                    .external_labels = labels_of(&arena, &t->external_labels, STR_EMPTY),
                                    .query = { .subquery_step_ms = file->interval_ms, .features = c->promql_features } };
     size_t before = faults->n;
-    junit_case(junit, name);
     if (c->f.p.debug)
         promtool_complain(c, "DEBUG: Starting test %.*s\n", STR_ARG(name));
     run_test(&x, files);
     if (c->f.p.debug)
         promtool_complain(c, "DEBUG: Test %.*s finished\n", STR_ARG(name));
-    for (size_t i = before; i < faults->n; i++)
-        junit_fail(junit, faults->v[i]);
+    junit_case(junit, name, (struct str_list){ faults->n ? faults->v + before : NULL, faults->n - before });
     for (size_t i = 0; i < x.groups_count; i++)
         rule_group_release(x.groups[i].group);
     memory_storage_free(x.storage);
@@ -745,12 +722,9 @@ static void test_one(struct ctl *c, const struct test_file *file, size_t number,
 static bool read_test_file(struct ctl *c, struct str path, struct yaml_doc *doc, struct test_file *file, struct loaded_files *rules,
                            struct err *err)
 {
-    struct buf text = { 0 };
-    bool ok = ctl_read_file(path, &text, err) && yaml_parse(doc, buf_view(&text), err) &&
-              test_file_bind(c->arena, doc->root, file, err) &&
-              load_files(c, fs_dir_of(path), file->rule_files, rules, err);
-    buf_deinit(&text);
-    return ok;
+    struct str text;
+    return ctl_read_file(c, path, &text, err) && yaml_parse(doc, text, err) && test_file_bind(c->arena, doc->root, file, err) &&
+           load_files(c, fs_dir_of(path), file->rule_files, rules, err);
 }
 
 static bool test_file(struct ctl *c, struct str path, const struct regex *wanted, struct junit *junit)
@@ -760,22 +734,24 @@ static bool test_file(struct ctl *c, struct str path, const struct regex *wanted
     struct loaded_files rules = { 0 };
     struct faults faults = { .arena = c->arena };
     struct err err = { 0 };
-    junit_suite(junit, path, ctl_now());
+    const struct wire_time began = clock_wall();
     if (!read_test_file(c, path, &doc, &file, &rules, &err)) {
         junit_abort(junit, err_text(&err));
         fault(&faults, "%s", err.text);
     } else {
         for (size_t i = 0; i < file.tests_count; i++)
-            if (!wanted || regex_match(wanted, file.tests[i].name))
+            if (regex_match(wanted, file.tests[i].name))
                 test_one(c, &file, i, &rules, &faults, junit);
     }
+    junit_end_suite(junit, path, began);
     if (faults.n == 0)
         buf_c(&c->out, "  SUCCESS\n");
     else
         promtool_complain(c, "  FAILED:\n");
     if (c->f.p.coverage)
         write_coverage(c, &rules);
-    free_files(&rules);
+    for (size_t i = 0; i < rules.n; i++)
+        rule_file_deinit(&rules.v[i].rules);
     yaml_doc_deinit(&doc);
     for (size_t i = 0; i < faults.n; i++) {
         promtool_complain(c, "%.*s\n", STR_ARG(faults.v[i]));
@@ -785,41 +761,29 @@ static bool test_file(struct ctl *c, struct str path, const struct regex *wanted
     return faults.n == 0;
 }
 
-/* The tests of --run: any of the expressions, anywhere in the name. */
-static bool compile_wanted(struct ctl *c, struct regex **wanted)
+/* The tests of --run: any of the expressions, anywhere in the name; without one, all. */
+static struct regex *compile_wanted(struct ctl *c)
 {
     struct buf text = { 0 };
-    *wanted = NULL;
-    if (c->f.p.run.n == 0)
-        return true;
     for (size_t i = 0; i < c->f.p.run.n; i++)
         buf_printf(&text, "%s%.*s", i ? "|" : "", STR_ARG(c->f.p.run.v[i]));
-    *wanted = regex_compile(buf_view(&text), 0, &c->err);
+    struct regex *any = regex_compile(buf_view(&text), 0, &c->err);
     buf_deinit(&text);
-    return *wanted != NULL;
+    return any;
 }
 
-static bool write_junit(struct ctl *c, const struct junit *junit)
+int promtool_test_rules(struct ctl *c)
 {
-    struct buf text = { 0 };
-    junit_write(junit, &text);
-    bool ok = fs_replace_file(fs_posix(), c->f.p.junit, buf_view(&text), &c->err);
-    buf_deinit(&text);
-    return ok || err_wrap(&c->err, "failed to write JUnit XML");
-}
-
-int promtool_test_rules(void *program)
-{
-    struct ctl *c = program;
-    struct junit *junit = junit_new(c->arena);
-    struct regex *wanted;
+    struct junit junit = { 0 };
+    struct regex *wanted = compile_wanted(c);
     bool ok = true;
-    if (!compile_wanted(c, &wanted))
+    if (!wanted)
         return ctl_fail(c);
     for (size_t i = 0; i < c->f.test_files.n; i++)
-        ok &= test_file(c, c->f.test_files.v[i], wanted, junit);
+        ok &= test_file(c, c->f.test_files.v[i], wanted, &junit);
     regex_release(wanted);
-    if (c->f.p.junit.n && !write_junit(c, junit))
-        return ctl_fail(c);
+    struct str xml = junit_finish(&junit, c->arena);
+    if (c->f.p.junit.n && !fs_replace_file(fs_posix(), c->f.p.junit, xml, &c->err))
+        return ctl_fail_in(c, "failed to write JUnit XML");
     return ok ? 0 : 1;
 }

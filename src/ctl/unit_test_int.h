@@ -55,12 +55,13 @@ MUST_CHECK bool test_file_bind(struct arena *a, const struct yaml_node *root, st
 
 /* ---- JUnit (unit_test_junit.c) ---- */
 
-struct junit;
-struct junit *junit_new(struct arena *a);
-void junit_suite(struct junit *j, struct str name, struct wire_time now);
-void junit_case(struct junit *j, struct str name);
-void junit_fail(struct junit *j, struct str why);  /* the case that began last */
-void junit_abort(struct junit *j, struct str why); /* the suite */
-void junit_write(const struct junit *j, struct buf *out);
+struct junit { /* zeroed at first */
+    struct buf suites, cases; /* XML: of the suites that have ended, and of the one that goes on */
+    size_t tests, failures, errors;
+};
+void junit_case(struct junit *j, struct str name, struct str_list failures);
+void junit_abort(struct junit *j, struct str why); /* in the place of any case */
+void junit_end_suite(struct junit *j, struct str name, struct wire_time began);
+struct str junit_finish(struct junit *j, struct arena *a); /* the document; j is freed */
 
 #endif

@@ -26,7 +26,7 @@ struct item {
 
 struct items {
     struct item *v;
-    size_t n;
+    size_t n, capacity;
     struct str screen; /* the whole picture, for a terminal */
 };
 
@@ -189,14 +189,6 @@ static int run_watch(struct ctl *c, const struct watch *w)
     return code;
 }
 
-/* What the printers of other verbs write goes to c->out; here it is the screen. */
-static struct str take_output(struct ctl *c)
-{
-    struct str s = arena_str(c->arena, buf_view(&c->out));
-    buf_reset(&c->out);
-    return s;
-}
-
 /* ---- alerts ---- */
 
 static bool ask_alerts(struct ctl *c, struct items *out)
@@ -208,10 +200,8 @@ static bool ask_alerts(struct ctl *c, struct items *out)
     buf_c(&q, "/alerts?active=true");
     alerts_filter_query(c, &q);
     buf_c(&q, "&inhibited=true");
-    if (c->f.receiver.n) {
-        buf_c(&q, "&receiver=");
-        http_query_escape(&q, c->f.receiver);
-    }
+    if (c->f.receiver.n)
+        http_form_add(&q, "receiver", c->f.receiver);
     buf_c(&q, "&silenced=true&unprocessed=true");
     struct str path = arena_str_take(c->arena, &q);
     if (!ctl_api_ok(c, "GET", path, STR_EMPTY, "/alerts", "getAlerts", &body) || !alerts_read(c, body, &v, &n))
@@ -220,102 +210,63 @@ static bool ask_alerts(struct ctl *c, struct items *out)
     out->n = n;
     for (size_t i = 0; i < n; i++)
         out->v[i] = (struct item){ .key = v[i].fingerprint, .value = v[i].state, .raw = v[i].raw,
-                                   .text = alerts_map_text(c, v[i].labels) };
+                                   .text = alerts_map_text(c->arena, v[i].labels) };
     alerts_sort(v, n);
-    alerts_print_table(c, v, n);
-    out->screen = take_output(c);
+    alerts_print_table(c, v, n); /* to c->out, as for other verbs; here that is the screen */
+    out->screen = arena_str_take(c->arena, &c->out);
     return true;
 }
 
-int ctl_alert_watch(void *program)
+int ctl_alert_watch(struct ctl *c)
 {
     static const struct watch w = { ask_alerts, "alert" };
-    return run_watch(program, &w);
+    return run_watch(c, &w);
 }
 
 /* ---- the cluster ---- */
 
-static bool read_member(struct ctl *c, struct json_reader *r, struct item *out)
+static void add_item(struct arena *a, struct items *all, struct item one)
 {
-    struct json_reader one;
-    struct str key, name = STR_EMPTY, address = STR_EMPTY;
-    if (!jr_raw(r, &out->raw))
-        return false;
-    json_reader_init(&one, out->raw, c->arena);
-    if (jr_object(&one))
-        while (jr_member(&one, &key)) {
-            bool ok = str_eq(key, STR("name"))      ? jr_str(&one, &name)
-                      : str_eq(key, STR("address")) ? jr_str(&one, &address)
-                                                    : jr_skip(&one);
-            if (!ok)
-                break;
-        }
-    out->key = arena_printf(c->arena, "peer %.*s %.*s", STR_ARG(address), STR_ARG(name));
-    out->value = STR_EMPTY;
-    out->text = arena_printf(c->arena, "%.*s  %.*s", STR_ARG(address), STR_ARG(name));
-    return jr_finish(&one, &c->err);
+    ARENA_RESERVE(a, all->v, all->capacity, all->n + 1);
+    all->v[all->n++] = one;
 }
 
-static bool read_cluster(struct ctl *c, struct json_reader *r, struct items *out)
+static void read_member(struct json_reader *r, void *items)
 {
-    struct str key, status = STR_EMPTY, name = STR_EMPTY;
-    size_t capacity = 16;
-    out->v = arena_alloc_array(c->arena, capacity, sizeof *out->v);
-    out->n = 1; /* the first is the status of the member that is asked */
-    if (!jr_object(r))
+    struct json_reader again = *r;
+    struct str name = STR_EMPTY, address = STR_EMPTY, raw = STR_EMPTY;
+    jr_raw(&again, &raw);
+    ctl_read_object(r, (struct ctl_member[]){ { "name", .text = &name }, { "address", .text = &address }, { 0 } });
+    add_item(r->arena, items, (struct item){ .key = arena_printf(r->arena, "peer %.*s %.*s", STR_ARG(address), STR_ARG(name)), .raw = raw,
+                                             .text = arena_printf(r->arena, "%.*s  %.*s", STR_ARG(address), STR_ARG(name)) });
+}
+
+static bool ask_cluster(struct ctl *c, struct items *out)
+{
+    struct str body, status = STR_EMPTY, name = STR_EMPTY;
+    const struct ctl_member members[] = {
+        { "cluster.status", .text = &status }, { "cluster.name", .text = &name }, { "cluster.peers", .each = read_member, .arg = out }, { 0 },
+    };
+    if (!ctl_status(c, members, &body))
         return false;
-    while (jr_member(r, &key)) {
-        bool ok = true;
-        if (str_eq(key, STR("status"))) {
-            ok = jr_str(r, &status);
-        } else if (str_eq(key, STR("name"))) {
-            ok = jr_str(r, &name);
-        } else if (!str_eq(key, STR("peers"))) {
-            ok = jr_skip(r);
-        } else if (jr_array(r)) {
-            while (ok && jr_element(r)) {
-                ARENA_RESERVE(c->arena, out->v, capacity, out->n + 1);
-                ok = read_member(c, r, &out->v[out->n++]);
-            }
-        }
-        if (!ok)
-            return false;
-    }
-    struct buf b = { 0 };
+    buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n\n", STR_ARG(status), STR_ARG(name));
+    for (size_t i = 0; i < out->n; i++)
+        buf_printf(&c->out, "%.*s\n", STR_ARG(out->v[i].text));
+    out->screen = arena_str_take(c->arena, &c->out);
+
+    struct buf b = { 0 }; /* and the status of the member that is asked */
     struct json_writer w;
     json_writer_init(&w, &b);
     jw_object(&w);
     jw_kv(&w, STR("name"), name);
     jw_kv(&w, STR("status"), status);
     jw_object_end(&w);
-    out->v[0] = (struct item){ .key = STR("node"), .value = status, .text = name, .raw = arena_str_take(c->arena, &b) };
-    return !r->failed;
-}
-
-static bool ask_cluster(struct ctl *c, struct items *out)
-{
-    struct json_reader r;
-    struct str body, key;
-    bool ok = true;
-    if (!ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", &body))
-        return false;
-    json_reader_init(&r, body, c->arena);
-    if (jr_object(&r))
-        while (ok && jr_member(&r, &key))
-            ok = str_eq(key, STR("cluster")) ? read_cluster(c, &r, out) : jr_skip(&r);
-    if (!jr_finish(&r, &c->err))
-        return false;
-    if (out->n)
-        buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n\n", STR_ARG(out->v[0].value),
-                   STR_ARG(out->v[0].text));
-    for (size_t i = 1; i < out->n; i++)
-        buf_printf(&c->out, "%.*s\n", STR_ARG(out->v[i].text));
-    out->screen = take_output(c);
+    add_item(c->arena, out, (struct item){ .key = STR("node"), .value = status, .text = name, .raw = arena_str_take(c->arena, &b) });
     return true;
 }
 
-int ctl_cluster_watch(void *program)
+int ctl_cluster_watch(struct ctl *c)
 {
     static const struct watch w = { ask_cluster, "member" };
-    return run_watch(program, &w);
+    return run_watch(c, &w);
 }

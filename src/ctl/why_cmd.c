@@ -9,7 +9,7 @@
 
 struct step {
     struct str name, text;
-    bool known, ok;
+    bool passes, stops; /* neither: it only tells */
 };
 
 struct account {
@@ -19,42 +19,26 @@ struct account {
 
 static bool next_step(struct json_reader *r, struct step *s)
 {
-    struct str key;
+    struct str ok = STR_EMPTY;
+    const struct ctl_member members[] = { { "step", .text = &s->name }, { "text", .text = &s->text }, { "ok", .raw = &ok }, { 0 } };
     *s = (struct step){ .name = STR_EMPTY, .text = STR_EMPTY };
-    if (!jr_element(r) || !jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        bool read = str_eq(key, STR("step"))   ? jr_str(r, &s->name)
-                    : str_eq(key, STR("text")) ? jr_str(r, &s->text)
-                    : str_eq(key, STR("ok"))   ? (s->known = jr_peek(r) == JR_BOOL) ? jr_bool(r, &s->ok) : jr_skip(r)
-                                               : jr_skip(r);
-        if (!read)
-            return false;
-    }
-    return !r->failed;
+    bool read = jr_element(r) && ctl_read_object(r, members);
+    s->passes = str_eq(ok, STR("true"));
+    s->stops = str_eq(ok, STR("false"));
+    return read;
 }
 
-static bool next_account(struct ctl *c, struct json_reader *r, struct account *a)
+static bool next_account(struct json_reader *r, struct account *a)
 {
-    struct str key;
+    const struct ctl_member members[] = { { "answer", .text = &a->answer }, { "labels", .labels = &a->labels }, { "steps", .raw = &a->steps }, { 0 } };
     *a = (struct account){ .answer = STR_EMPTY, .steps = STR("[]") };
-    if (!jr_element(r) || !jr_object(r))
-        return false;
-    while (jr_member(r, &key)) {
-        bool read = str_eq(key, STR("answer"))   ? jr_str(r, &a->answer)
-                    : str_eq(key, STR("labels")) ? alerts_read_labels(c, r, &a->labels)
-                    : str_eq(key, STR("steps"))  ? jr_raw(r, &a->steps)
-                                                 : jr_skip(r);
-        if (!read)
-            return false;
-    }
-    return !r->failed;
+    return jr_element(r) && ctl_read_object(r, members);
 }
 
 /* Takes the query over. */
 static bool ask(struct ctl *c, struct buf *query, struct str *body)
 {
-    struct str path = arena_printf(c->arena, "/tocsin/why?%.*s", STR_ARG(buf_view(query)));
+    struct str path = arena_printf(c->arena, "/tocsin/why?&%.*s", STR_ARG(buf_view(query)));
     buf_deinit(query);
     return ctl_api_ok(c, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", body);
 }
@@ -99,16 +83,15 @@ static void print_account(struct ctl *c, const struct account *a)
         buf_byte(&c->out, '\n');
     print_words(c, a->answer);
     buf_c(&c->out, "  ");
-    print_line(c, alerts_map_text(c, a->labels));
+    print_line(c, alerts_map_text(c->arena, a->labels));
     json_reader_init(&r, a->steps, c->arena);
     if (jr_array(&r))
         while (next_step(&r, &s))
-            print_words(c, arena_printf(c->arena, "  %s %-9.*s %.*s", !s.known ? "." : s.ok ? "+" : "x", STR_ARG(s.name), STR_ARG(s.text)));
+            print_words(c, arena_printf(c->arena, "  %s %-9.*s %.*s", s.passes ? "+" : s.stops ? "x" : ".", STR_ARG(s.name), STR_ARG(s.text)));
 }
 
-int ctl_alert_why(void *program)
+int ctl_alert_why(struct ctl *c)
 {
-    struct ctl *c = program;
     struct buf q = { 0 };
     struct str body;
     struct json_reader r;
@@ -122,7 +105,7 @@ int ctl_alert_why(void *program)
     }
     json_reader_init(&r, body, c->arena);
     if (jr_array(&r))
-        while (next_account(c, &r, &a))
+        while (next_account(&r, &a))
             print_account(c, &a);
     return jr_finish(&r, &c->err) ? 0 : ctl_fail(c);
 }
@@ -135,12 +118,11 @@ static struct str in_a_word(struct ctl *c, const struct account *a)
     json_reader_init(&r, a->steps, c->arena);
     if (jr_array(&r))
         while (next_step(&r, &s)) { /* each route is followed by its integrations */
-            bool stops = s.known && !s.ok;
             if (str_eq(s.name, STR("route")))
-                route_is_open = !stops;
+                route_is_open = !s.stops;
             if (!str_eq(s.name, STR("sent")))
                 continue;
-            if (route_is_open && stops)
+            if (route_is_open && s.stops)
                 return STR("failing");
             has_integration = true;
             gets_through = gets_through || route_is_open;
@@ -160,7 +142,7 @@ static bool explain(struct ctl *c, struct shown_alert *alert)
         return false;
     json_reader_init(&r, body, c->arena);
     if (jr_array(&r))
-        while (next_account(c, &r, &a))
+        while (next_account(&r, &a))
             if (a.labels.n == alert->labels.n) /* others have these labels and more */
                 alert->state = in_a_word(c, &a);
     return true;

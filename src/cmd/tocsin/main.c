@@ -6,7 +6,6 @@
 #include "cmd/commit.h"
 #include "ctl/ctl.h"
 #include "ctl/flag.h"
-#include "io/clock_io.h"
 #include "io/crash.h"
 #include "io/service.h"
 #include "io/signals.h"
@@ -66,12 +65,7 @@ static int show_help(const struct command_line *cl)
     buf_c(&about, essay);
     buf_c(&about, "\nThanos's roles are in this program, too, each with flags of its own:\n\n");
     roles_write(&about);
-    if (cl->help_man)
-        command_line_man(cl, "tocsin", about.p, &out);
-    else if (cl->help_long)
-        command_line_help_long(cl, "tocsin", about.p, &out);
-    else
-        command_line_help(cl, "tocsin", about.p, &out);
+    command_line_help(cl, "tocsin", about.p, &out);
     fwrite(out.p, 1, out.n, stdout);
     buf_deinit(&out);
     buf_deinit(&about);
@@ -113,8 +107,6 @@ int main(int argc, char **argv)
     struct arena arena;
     struct options options = { 0 };
     struct err err = { 0 };
-    enum log_level level;
-    enum log_format format;
     if (argc > 0 && ctl_name(argv[0])) /* the image has this program alone, under every name */
         return ctl_main(argc, argv, TOCSIN_COMMIT);
     service_begin();
@@ -145,19 +137,12 @@ int main(int argc, char **argv)
     } else if (!mode_fits(&cl, options.agent)) {
         code = 3;
     } else {
-        options.config_file_given = command_line_given(&cl, STR("config.file"));
         options.tsdb_path_given = command_line_given(&cl, STR("storage.tsdb.path")) || (as && as->stores);
         if (options.agent)
             become_agent(&options);
-        if (as && !options.config_file_given && !getenv("TOCSIN_CONFIG_FILE"))
+        if (as && !command_line_given(&cl, STR("config.file")) && !getenv("TOCSIN_CONFIG_FILE"))
             options.config_file = str_c(as->config_file);
-        bool ok = log_level_parse(options.log_level, &level) && log_format_parse(options.log_format, &format);
-        ASSERT(ok); /* the flags are enumerations */
-        clock_install_log();
-        log_configure(level, format);
-        for (size_t i = 0; i < tocsin_command.flags_count; i++)
-            if (tocsin_command.flags[i].inactive && command_line_given(&cl, str_c(tocsin_command.flags[i].name)))
-                log_warn("This flag is accepted and has no effect here", LOG_CSTR("flag", tocsin_command.flags[i].name));
+        begin_log(&cl, options.log_level, options.log_format);
         code = app_run(&options, TOCSIN_COMMIT);
     }
     arena_deinit(&arena);

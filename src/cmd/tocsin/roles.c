@@ -39,25 +39,17 @@ void roles_write(struct buf *out)
         buf_printf(out, "  tocsin %-8s %s\n", roles[i]->name, roles[i]->help);
 }
 
-static void say(struct buf *out)
+void begin_log(const struct command_line *cl, struct str level_name, struct str format_name)
 {
-    fwrite(out->p, 1, out->n, stdout);
-    buf_deinit(out);
-}
-
-static void configure_log(const struct role *role, const struct command_line *cl)
-{
-    const struct role_options *o = cl->values;
     enum log_level level;
     enum log_format format = LOG_LOGFMT; /* journald reads that, too */
-    bool ok = log_level_parse(o->log_level, &level) && (str_eq(o->log_format, STR("journald")) || log_format_parse(o->log_format, &format));
+    bool ok = log_level_parse(level_name, &level) && (str_eq(format_name, STR("journald")) || log_format_parse(format_name, &format));
     ASSERT(ok); /* the flags are enumerations */
     clock_install_log();
     log_configure(level, format);
-    log_as_go_kit();
-    for (size_t i = 0; i < role->flags->flags_count; i++)
-        if (role->flags->flags[i].inactive && command_line_given(cl, str_c(role->flags->flags[i].name)))
-            log_warn("This flag is accepted and has no effect here", LOG_CSTR("flag", role->flags->flags[i].name));
+    for (const struct flag *f = cl->path[0]->flags; f < cl->path[0]->flags + cl->path[0]->flags_count; f++)
+        if (f->inactive && command_line_given(cl, str_c(f->name)))
+            log_warn("This flag is accepted and has no effect here", LOG_CSTR("flag", f->name));
 }
 
 int role_main(const struct role *role, struct arena *a, int argc, char **argv)
@@ -73,15 +65,18 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv)
         fprintf(stderr, "%s: error: %s, try --help\n", name.p, err.text);
         code = 1;
     } else if (cl.help || cl.help_long || cl.help_man) {
-        const struct command_line alone = { .arena = a, .path = { role->flags }, .depth = 1, .named_depth = 1 };
-        (cl.help_man ? command_line_man : cl.help_long ? command_line_help_long : command_line_help)(&alone, name.p, role->help, &out);
-        say(&out);
+        cl.path[0] = role->flags; /* as a program of its own */
+        cl.depth = cl.named_depth = 1;
+        command_line_help(&cl, name.p, role->help, &out);
     } else if (cl.version) {
         app_version_block(&out, STR("tocsin"), TOCSIN_COMMIT);
-        say(&out);
     } else {
-        configure_log(role, &cl);
+        const struct role_options *o = cl.values;
+        log_as_go_kit();
+        begin_log(&cl, o->log_level, o->log_format);
         code = role->run(&cl);
     }
+    fwrite(buf_view(&out).p, 1, out.n, stdout);
+    buf_deinit(&out);
     return code;
 }

@@ -12,4 +12,7 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv);
 /* For the help of the program: a line each. */
 void roles_write(struct buf *out);
 
+/* Of a role or the server, by its flags. Those that were given and have no effect are told. */
+void begin_log(const struct command_line *cl, struct str level_name, struct str format_name);
+
 #endif

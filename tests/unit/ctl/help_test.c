@@ -40,7 +40,6 @@ static const struct command thing_commands[] = {
 static const struct command commands[] = {
     { .name = "thing", .help = "Things.", .commands = thing_commands, .commands_count = 2 },
     { .name = "render", .help = "Render.", .flags = render_flags, .flags_count = 2 },
-    { .name = "unseen", .help = "Unseen.", .hidden = true },
 };
 static const struct command program = { .flags = flags, .flags_count = ARRAY_LEN(flags), .commands = commands,
                                         .commands_count = ARRAY_LEN(commands) };
@@ -95,10 +94,10 @@ static bool parse(const char *words_text)
     return parse_by(&program, words_text);
 }
 
-static const char *page(void (*write)(const struct command_line *, const char *, const char *, struct buf *))
+static const char *page(void)
 {
     buf_reset(&out);
-    write(&line, "prog", "A program.\n\nIt does things.", &out);
+    command_line_help(&line, "prog", "A program.\n\nIt does things.", &out);
     buf_byte(&out, 0);
     return out.p;
 }
@@ -107,7 +106,7 @@ static void the_page_of_the_program_is_kingpins(void **state)
 {
     (void)state;
     assert_true(parse("--help"));
-    assert_string_equal(page(command_line_help),
+    assert_string_equal(page(),
                         "usage: prog [<flags>] <command> [<args> ...]\n\n"
                         "A program.\n\n"
                         "It does things.\n\n"
@@ -134,7 +133,7 @@ static void help_of_a_command_is_asked_for_in_three_ways(void **state)
     for (size_t i = 0; i < ARRAY_LEN(ways); i++) {
         assert_true(parse(ways[i]));
         assert_true(line.help);
-        const char *text = page(command_line_help);
+        const char *text = page();
         if (i == 0)
             snprintf(first, sizeof first, "%s", text);
         assert_string_equal(text, first);
@@ -147,7 +146,7 @@ static void prose_is_wrapped_and_code_is_kept(void **state)
 {
     (void)state;
     assert_true(parse("help thing show"));
-    const char *text = page(command_line_help);
+    const char *text = page();
     assert_non_null(strstr(text, "\n\nA long sentence that has to be broken somewhere, because no terminal is as wide\n"
                                  "as it is long. End.\n\n"));
     assert_non_null(strstr(text, "\n  thing show --quiet\n    indented more\n\n.dots"));
@@ -158,11 +157,10 @@ static void no_line_of_prose_is_wider_than_a_terminal(void **state)
 {
     (void)state;
     assert_true(parse("--help-long"));
-    struct str rest = str_c(page(command_line_help_long)), one;
+    struct str rest = str_c(page()), one;
     while (str_split(&rest, '\n', &one))
         assert_true(one.n <= 80);
     assert_non_null(strstr(out.p, "\nthing show [<flags>] [<words>...]\n    Show things.\n"));
-    assert_null(strstr(out.p, "unseen"));
     assert_null(strstr(out.p, "hidden"));
 }
 
@@ -170,7 +168,7 @@ static void the_manual_page_escapes_what_roff_would_take(void **state)
 {
     (void)state;
     assert_true(parse("--help-man"));
-    const char *text = page(command_line_man);
+    const char *text = page();
     assert_true(strncmp(text, ".TH prog 1 ", 11) == 0);
     assert_non_null(strstr(text, ".SH NAME\nprog \\- A program\n"));
     assert_non_null(strstr(text, "\n\\&.dots and \\ebackslashes\n"));
