@@ -15,19 +15,13 @@ static struct str *widen(struct arena *a, struct str_list *list, size_t more)
     return v;
 }
 
-/* From the file if there is a path, else from the text. On success: yaml_doc_deinit(). */
-static bool read_yaml(struct fs *fs, struct arena *a, struct str path, struct str text, struct yaml_doc *doc, struct err *err)
+/* From the file if there is a path, else from the text. In any case: yaml_doc_deinit(). */
+static bool read_yaml(struct fs *fs, struct str path, struct str text, struct yaml_doc *doc, struct err *err)
 {
     struct buf file = { 0 };
-    const bool there = !path.n || fs_read_file(fs, path, FILE_BYTES_MAX, &file, err);
-    text = path.n ? arena_str(a, buf_view(&file)) : text;
+    bool ok = (!path.n || fs_read_file(fs, path, FILE_BYTES_MAX, &file, err)) && yaml_parse(doc, path.n ? buf_view(&file) : text, err);
     buf_deinit(&file);
-    if (!there)
-        return false;
-    if (yaml_parse(doc, text, err))
-        return true;
-    yaml_doc_deinit(doc);
-    return false;
+    return ok;
 }
 
 /* ---- targets ---- */
@@ -35,7 +29,7 @@ static bool read_yaml(struct fs *fs, struct arena *a, struct str path, struct st
 static const struct yaml_node *targets_of(const struct yaml_node *group)
 {
     static const struct yaml_node none = { .kind = YAML_SEQUENCE };
-    const struct yaml_node *targets = group->kind == YAML_MAPPING ? yaml_get(group, STR("targets")) : NULL;
+    const struct yaml_node *targets = yaml_get(group, STR("targets"));
     return targets && targets->kind == YAML_SEQUENCE ? targets : &none;
 }
 
@@ -43,9 +37,8 @@ static bool add_targets(struct fs *fs, struct arena *a, struct str path, struct 
 {
     struct yaml_doc doc = { 0 };
     size_t count = 0;
-    if (!read_yaml(fs, a, path, STR_EMPTY, &doc, err))
-        return err_wrap(err, "%.*s", STR_ARG(path));
-    const bool is_list = doc.root && doc.root->kind == YAML_SEQUENCE; /* an empty file is one that is being written */
+    const bool read = read_yaml(fs, path, STR_EMPTY, &doc, err);
+    const bool is_list = read && doc.root && doc.root->kind == YAML_SEQUENCE; /* an empty file is one that is being written */
     for (size_t i = 0; is_list && i < doc.root->n; i++)
         count += targets_of(doc.root->items[i])->n;
     struct str *v = widen(a, out, count);
@@ -55,6 +48,8 @@ static bool add_targets(struct fs *fs, struct arena *a, struct str path, struct 
             v[out->n++] = arena_str(a, targets->items[k]->text);
     }
     yaml_doc_deinit(&doc);
+    if (!read)
+        return err_wrap(err, "%.*s", STR_ARG(path));
     return is_list || err_set(err, ERR_INVALID, "%.*s: not a list of groups of targets", STR_ARG(path));
 }
 
@@ -126,12 +121,9 @@ bool listed_endpoints(const struct listed_files *f, struct arena *a, struct str_
         return err_set(err, ERR_INVALID, "give --endpoint.sd-config or --endpoint.sd-config-file, not both");
     if (!f->config.n && !f->config_file.n)
         return true;
-    bool ok = read_yaml(f->fs, a, f->config_file, f->config, &doc, err);
-    if (ok) {
-        ok = bind_document(&b, &entries_bind, doc.root, &all, err);
-        for (size_t i = 0; ok && i < all.v_count; i++)
-            ok = listed_add(a, all.v[i].address, all.v[i].strict, all.v[i].group, all.v[i].strict ? strict : addresses, err);
-        yaml_doc_deinit(&doc);
-    }
+    bool ok = read_yaml(f->fs, f->config_file, f->config, &doc, err) && bind_document(&b, &entries_bind, doc.root, &all, err);
+    for (size_t i = 0; ok && i < all.v_count; i++)
+        ok = listed_add(a, all.v[i].address, all.v[i].strict, all.v[i].group, all.v[i].strict ? strict : addresses, err);
+    yaml_doc_deinit(&doc);
     return ok || err_wrap(err, "the configuration of endpoints");
 }

@@ -12,7 +12,7 @@ struct one_rule {
     struct labels labels;
     double duration;
     uint64_t state;
-    int64_t evaluated_s, evaluated_ns;
+    struct wire_time evaluated;
 };
 struct one_group {
     struct str message, file, name;
@@ -21,15 +21,6 @@ struct one_group {
 };
 
 /* ---- reading: fields of storeapi/topics.c ---- */
-
-static void read_time(struct str message, struct one_rule *r)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        *(f.number == 1 ? &r->evaluated_s : &r->evaluated_ns) = pb_i64(&f);
-}
 
 static void read_rule(struct arena *a, struct str message, const struct str_list *without, struct one_rule *r)
 {
@@ -50,7 +41,7 @@ static void read_rule(struct arena *a, struct str message, const struct str_list
         else if (number == 5 || number == 103)
             store_topic_labels(a, f.bytes, without, &r->labels);
         else if (number == 11 || number == 107)
-            read_time(f.bytes, r);
+            r->evaluated = store_topic_time(f.bytes);
         else if (number == 1)
             r->state = f.value;
         else if (number == 4)
@@ -78,23 +69,16 @@ static void read_group(struct arena *a, struct str message, const struct view_ru
 {
     struct pb_reader pb;
     struct pb_field f;
-    size_t rules = 0;
-    *g = (struct one_group){ .message = message };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1)
+    *g = (struct one_group){ .message = message, .rules = arena_alloc_array(a, pb_count(message, 3), sizeof *g->rules) };
+    for (pb_reader_init(&pb, message); pb_next(&pb, &f);) {
+        if (f.number == 1) {
             g->name = f.bytes;
-        else if (f.number == 2)
+        } else if (f.number == 2) {
             g->file = f.bytes;
-        rules += f.number == 3;
-    }
-    g->rules = arena_alloc_array(a, rules, sizeof *g->rules);
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 3)
-            continue;
-        read_rule(a, f.bytes, &filter->replica_labels, &g->rules[g->n]);
-        g->n += passes(filter, &g->rules[g->n]);
+        } else if (f.number == 3) {
+            read_rule(a, f.bytes, &filter->replica_labels, &g->rules[g->n]);
+            g->n += passes(filter, &g->rules[g->n]);
+        }
     }
 }
 
@@ -123,8 +107,7 @@ static int compare_rules(const void *x, const void *y)
     const struct one_rule *a = x, *b = y;
     int d = compare(a, b);
     d = d ? d : (a->state < b->state) - (a->state > b->state);
-    d = d ? d : (a->evaluated_s < b->evaluated_s) - (a->evaluated_s > b->evaluated_s);
-    return d ? d : (a->evaluated_ns < b->evaluated_ns) - (a->evaluated_ns > b->evaluated_ns);
+    return d ? d : wire_time_cmp(b->evaluated, a->evaluated);
 }
 
 /* Groups that are the same one after another into the first of them; returns how many. */

@@ -9,19 +9,10 @@ struct one_target {
     struct str message, url, pool;
     struct labels discovered, labels;
     uint64_t health;
-    int64_t scraped_s, scraped_ns;
+    struct wire_time scraped;
 };
 
 /* ---- reading: fields of storeapi/topics.c ---- */
-
-static void read_time(struct str message, struct one_target *t)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        *(f.number == 1 ? &t->scraped_s : &t->scraped_ns) = pb_i64(&f);
-}
 
 static void read_target(struct arena *a, struct str message, const struct str_list *without, struct one_target *t)
 {
@@ -39,7 +30,7 @@ static void read_target(struct arena *a, struct str message, const struct str_li
         else if (f.number == 4)
             t->url = f.bytes;
         else if (f.number == 7)
-            read_time(f.bytes, t);
+            t->scraped = store_topic_time(f.bytes);
         else if (f.number == 9)
             t->health = f.value;
     }
@@ -61,8 +52,7 @@ static int compare_targets(const void *x, const void *y)
     const struct one_target *a = x, *b = y;
     int d = compare(a, b);
     d = d ? d : (a->health > b->health) - (a->health < b->health);
-    d = d ? d : (a->scraped_s < b->scraped_s) - (a->scraped_s > b->scraped_s);
-    return d ? d : (a->scraped_ns < b->scraped_ns) - (a->scraped_ns > b->scraped_ns);
+    return d ? d : wire_time_cmp(a->scraped, b->scraped);
 }
 
 /* ---- writing ---- */
@@ -74,8 +64,7 @@ static void write_targets(struct arena *a, const struct str *messages, size_t n,
     struct pb_field f;
     size_t count = 0;
     for (size_t i = 0; i < n; i++)
-        for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
-            count += f.number == number;
+        count += pb_count(messages[i], number);
     struct one_target *v = arena_alloc_array(a, count, sizeof *v);
     count = 0;
     for (size_t i = 0; i < n; i++)
@@ -113,37 +102,33 @@ static int compare_metas(const void *x, const void *y)
     return d ? d : str_cmp(a->message, b->message);
 }
 
-/* An entry of the map: 1 the metric, 2 a message with its metas in 1. Without `v` they are counted. */
-static size_t read_entry(struct str entry, struct one_meta *v)
+struct metas {
+    struct one_meta *v;
+    size_t n, capacity;
+};
+
+/* An entry of the map: 1 the metric, 2 a message with its metas in 1. */
+static void read_entry(struct arena *a, struct str entry, struct metas *all)
 {
     struct str metric = STR_EMPTY, metas = STR_EMPTY;
     struct pb_reader pb;
     struct pb_field f;
-    size_t n = 0;
     for (pb_reader_init(&pb, entry); pb_next(&pb, &f);)
         *(f.number == 1 ? &metric : &metas) = f.bytes;
-    for (pb_reader_init(&pb, metas); pb_next(&pb, &f); n++)
-        if (v)
-            v[n] = (struct one_meta){ metric, f.bytes };
-    return n;
-}
-
-static size_t read_metas(const struct str *messages, size_t n, struct one_meta *v)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    size_t count = 0;
-    for (size_t i = 0; i < n; i++)
-        for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
-            count += read_entry(f.bytes, v ? v + count : NULL);
-    return count;
+    for (pb_reader_init(&pb, metas); pb_next(&pb, &f); all->v[all->n++] = (struct one_meta){ metric, f.bytes })
+        ARENA_RESERVE(a, all->v, all->capacity, all->n + 1);
 }
 
 void view_metadata_write(struct arena *a, const struct str *messages, size_t n, int64_t limit, struct json_writer *w)
 {
-    size_t count = read_metas(messages, n, NULL);
-    struct one_meta *v = arena_alloc_array(a, count, sizeof *v);
-    (void)read_metas(messages, n, v);
+    struct metas all = { 0 };
+    struct pb_reader pb;
+    struct pb_field f;
+    for (size_t i = 0; i < n; i++)
+        for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
+            read_entry(a, f.bytes, &all);
+    struct one_meta *v = all.v;
+    const size_t count = all.n;
     if (count)
         qsort(v, count, sizeof *v, compare_metas);
     jw_object(w);

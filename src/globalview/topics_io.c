@@ -4,24 +4,28 @@
 
 #define ANSWER_BYTES_MAX ((size_t)256 << 20)
 
-/* Every response is one of two: 1 what was asked for, 2 a warning. Lists may be NULL: then they are only counted. */
-static void take_messages(const struct buf *answer, struct str *said, size_t *said_count, struct str *warnings, size_t *warnings_count)
+struct texts {
+    struct str *v;
+    size_t n, capacity;
+};
+
+static void add(struct arena *a, struct texts *to, struct str s)
 {
-    struct str rest = buf_view(answer), message;
+    ARENA_RESERVE(a, to->v, to->capacity, to->n + 1);
+    to->v[to->n++] = s;
+}
+
+/* Every response is one of two: 1 what was asked for, 2 a warning. */
+static void take_answer(struct arena *a, const struct grpc_ask *q, struct texts *said, struct texts *warnings)
+{
     struct pb_reader pb;
     struct pb_field f;
-    while (grpc_next(&rest, &message)) {
-        pb_reader_init(&pb, message);
-        while (pb_next(&pb, &f)) {
-            struct str *list = f.number == 1 ? said : warnings;
-            size_t *count = f.number == 1 ? said_count : warnings_count;
-            if (f.type != PB_LEN || f.number > 2)
-                continue;
-            if (list)
-                list[*count] = f.bytes;
-            ++*count;
-        }
-    }
+    for (struct str rest = buf_view(&q->messages), message; grpc_next(&rest, &message);)
+        for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
+            if (f.type == PB_LEN && f.number <= 2)
+                add(a, f.number == 1 ? said : warnings, f.number == 1 ? f.bytes : arena_str(a, f.bytes));
+    if (!q->ok)
+        add(a, warnings, arena_printf(a, "%.*s does not answer: %s", STR_ARG(q->target), q->err.text));
 }
 
 static bool has_topic(const struct store_info *i, enum store_topic t)
@@ -45,23 +49,14 @@ static void ask_all(const struct view *v, struct arena *a, enum store_topic t, s
 
 void view_topic_ask(const struct view *v, struct arena *a, enum store_topic t, struct str message, struct view_topic *out)
 {
-    size_t told = 0;
+    struct texts said = { 0 }, warnings = { 0 };
     *out = (struct view_topic){ 0 };
     ask_all(v, a, t, message, out);
     for (size_t i = 0; i < out->asks_count; i++)
-        take_messages(&out->asks[i].messages, NULL, &out->n, NULL, &told);
-    struct str *warnings = arena_alloc_array(a, told + out->asks_count, sizeof *warnings);
-    out->v = arena_alloc_array(a, out->n, sizeof *out->v);
-    out->n = told = 0;
-    for (size_t i = 0; i < out->asks_count; i++) {
-        const struct grpc_ask *q = &out->asks[i];
-        take_messages(&q->messages, out->v, &out->n, warnings, &told);
-        if (!q->ok)
-            warnings[told++] = arena_printf(a, "%.*s does not answer: %s", STR_ARG(q->target), q->err.text);
-    }
-    for (size_t i = 0; i < told; i++)
-        warnings[i] = arena_str(a, warnings[i]);
-    out->warnings = (struct str_list){ warnings, told };
+        take_answer(a, &out->asks[i], &said, &warnings);
+    out->v = said.v;
+    out->n = said.n;
+    out->warnings = (struct str_list){ warnings.v, warnings.n };
 }
 
 void view_topic_end(struct view_topic *t)

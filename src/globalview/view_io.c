@@ -16,17 +16,19 @@ struct request_storage {
     struct view_options o;
 };
 
-/* What stores sent: their bytes live until the querier is closed, because series are slices of them. */
-struct answer {
-    struct answer *next;
-    struct buf messages;
+/* One question to those who may know. What they sent lives until the querier is closed, because series are slices of it. */
+struct asking {
+    struct asking *next;
+    struct grpc_ask *v;
+    const struct endpoint **of; /* of each */
+    size_t n;
 };
 
 struct view_querier {
     struct querier base;
     const struct request_storage *from;
     struct endpoints_view *endpoints;
-    struct answer *answers;
+    struct asking *askings;
     struct str *warnings;
     size_t warnings_count, warnings_capacity;
 };
@@ -117,19 +119,17 @@ static bool tell_failure(struct view_querier *q, struct str address, struct str 
     return true;
 }
 
-struct asking {
-    struct grpc_ask *v;
-    const struct endpoint **of; /* of each */
-    size_t n;
-};
-
-static bool ask(struct view_querier *q, enum store_question kind, const struct store_request *r, struct asking *out, struct err *err)
+/* The answers are q->askings. */
+static bool ask(struct view_querier *q, enum store_question kind, const struct store_request *r, struct err *err)
 {
+    struct asking *out = ARENA_NEW(q->base.arena, struct asking);
     struct buf message = { 0 };
     const struct endpoints_view *all = q->endpoints;
     store_request_write(&message, kind, r);
     struct str text = arena_str_take(q->base.arena, &message);
-    *out = (struct asking){ arena_alloc_array(q->base.arena, all->n, sizeof *out->v), arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
+    *out = (struct asking){ q->askings, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
+                            arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
+    q->askings = out;
     if (all->n == 0 && !q->from->o.partial)
         return err_set(err, ERR_INVALID, "no StoreAPIs are known, and partial results are not wanted");
     for (size_t i = 0; i < all->n; i++) {
@@ -142,31 +142,17 @@ static bool ask(struct view_querier *q, enum store_question kind, const struct s
         }
         out->of[out->n] = &all->v[i];
         out->v[out->n++] = (struct grpc_ask){ .target = all->v[i].address, .tls = q->from->view->tls, .message = text,
-                                              .method = kind == STORE_ASKS_SERIES  ? STR(STORE_SERIES)
-                                                        : kind == STORE_ASKS_NAMES ? STR(STORE_LABEL_NAMES)
-                                                                                   : STR(STORE_LABEL_VALUES),
+                                              .method = store_question_methods[kind],
                                               .timeout_ms = q->from->view->timeout_ms, .silence_ms = q->from->view->silence_ms };
     }
     return grpc_ask_all(q->from->view->client, out->v, out->n, NULL);
 }
 
-/* Keeps what it sent. False: it failed, and that is an error. */
-static bool take_answer(struct view_querier *q, struct grpc_ask *ask, struct str *rest, struct err *err)
+/* False: it failed, and that is an error. */
+static bool take_answer(struct view_querier *q, const struct grpc_ask *ask, struct str *rest, struct err *err)
 {
-    struct answer *a = ARENA_NEW(q->base.arena, struct answer);
-    a->messages = ask->messages;
-    a->next = q->answers;
-    q->answers = a;
-    *rest = buf_view(&a->messages);
-    if (ask->ok)
-        return true;
-    return tell_failure(q, ask->target, str_c(ask->err.text), err);
-}
-
-static void free_answers(struct asking *a, size_t from)
-{
-    for (size_t i = from; i < a->n; i++)
-        buf_deinit(&a->v[i].messages);
+    *rest = buf_view(&ask->messages);
+    return ask->ok || tell_failure(q, ask->target, str_c(ask->err.text), err);
 }
 
 /* ---- a series ---- */
@@ -296,21 +282,18 @@ static void add_warning(void *arg, struct str text)
     warn(((struct gathering *)arg)->q, text);
 }
 
-static bool gather(struct view_querier *q, struct asking *a, struct gathering *g, struct err *err)
+static bool gather(struct view_querier *q, const struct asking *a, struct gathering *g, struct err *err)
 {
     const struct store_frame_calls calls = { .series = add_series, .warning = add_warning, .arg = g };
-    for (size_t i = 0; i < a->n; i++) {
+    bool ok = true;
+    for (size_t i = 0; ok && i < a->n; i++) {
         struct str rest, frame;
         g->of = a->of[i];
-        bool ok = take_answer(q, &a->v[i], &rest, err);
+        ok = take_answer(q, &a->v[i], &rest, err);
         while (ok && grpc_next(&rest, &frame))
             ok = store_frame_read(q->base.arena, frame, &calls, err);
-        if (!ok) {
-            free_answers(a, i + 1);
-            return false;
-        }
     }
-    return true;
+    return ok;
 }
 
 static int by_labels(const void *x, const void *y)
@@ -369,12 +352,13 @@ static struct store_request request_of(const struct view_querier *q, const struc
 static bool view_select(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **out, struct err *err)
 {
     struct view_querier *q = querier_of(base);
-    const struct select_hints none = { .function = STR_EMPTY };
     const struct view_options *o = &q->from->o;
     struct store_request r = request_of(q, ms);
     struct gathering g = { .q = q };
-    struct asking a;
-    r.hints = hints ? *hints : none;
+    if (hints)
+        r.hints = *hints;
+    if (o->only_samples)
+        r.hints.function = STR_EMPTY;
     if (r.hints.mint || r.hints.maxt) {
         r.mint = r.hints.mint > r.mint ? r.hints.mint : r.mint;
         r.maxt = r.hints.maxt < r.maxt ? r.hints.maxt : r.maxt;
@@ -385,7 +369,7 @@ static bool view_select(struct querier *base, const struct matchers *ms, const s
         r.without = (struct strs){ 0 };
     r.aggregates = o->aggregates ? o->aggregates : view_aggregates(view_wish_of(r.hints.function));
     r.resolution_ms = r.skip_chunks ? INT64_MAX : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
-    bool ok = ask(q, STORE_ASKS_SERIES, &r, &a, err) && gather(q, &a, &g, err);
+    bool ok = ask(q, STORE_ASKS_SERIES, &r, err) && gather(q, q->askings, &g, err);
     if (ok)
         *out = join(q, &g, r.hints.function);
     mem_free(g.v);
@@ -396,21 +380,19 @@ static bool view_select(struct querier *base, const struct matchers *ms, const s
 
 static bool texts(struct view_querier *q, enum store_question kind, struct store_request *r, struct strs *out, struct err *err)
 {
-    struct asking a;
     if (!q->from->o.aggregates && !q->from->o.external) /* people are shown the labels of replicas, too */
         r->without = (struct strs){ 0 };
     size_t count = 0, unique = 0;
-    if (!ask(q, kind, r, &a, err))
+    if (!ask(q, kind, r, err))
         return false;
+    const struct asking a = *q->askings;
     struct strs *parts = arena_alloc_array(q->base.arena, a.n, sizeof *parts);
     for (size_t i = 0; i < a.n; i++) {
         struct str rest, message;
         struct strs warnings = { 0 };
         if (!take_answer(q, &a.v[i], &rest, err) ||
-            (grpc_next(&rest, &message) && !store_texts_read(q->base.arena, message, &parts[i], &warnings, err))) {
-            free_answers(&a, i + 1);
+            (grpc_next(&rest, &message) && !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
             return false;
-        }
         for (size_t k = 0; k < warnings.n; k++)
             warn(q, warnings.v[k]);
         count += parts[i].n;
@@ -476,7 +458,7 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
 {
     struct view_querier *q = querier_of(base);
     struct view_exemplars all = { .arena = base->arena, .replica_labels = q->from->o.dedup ? q->from->o.replica_labels : (struct str_list){ 0 } };
-    for (size_t i = 0; i < sets_count; i++) {
+    for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
         const struct matchers ms = request_of(q, &sets[i]).matchers;
         struct buf request = { 0 };
         struct view_topic t;
@@ -498,8 +480,9 @@ static bool view_exemplars(struct querier *base, const struct matchers *sets, si
 static void view_close(struct querier *base)
 {
     struct view_querier *q = querier_of(base);
-    for (struct answer *a = q->answers; a; a = a->next)
-        buf_deinit(&a->messages);
+    for (struct asking *a = q->askings; a; a = a->next)
+        for (size_t i = 0; i < a->n; i++)
+            buf_deinit(&a->v[i].messages);
     mem_free(q->warnings);
     endpoints_release(q->endpoints);
 }

@@ -23,6 +23,7 @@ struct view_options {
     struct str_list replica_labels;
     bool dedup;           /* replicas become one; else their labels stay */
     bool partial;         /* stores that fail are warnings */
+    bool only_samples;    /* whatever function is around a selector; and no exemplars */
     int64_t resolution_ms;
     const struct matchers *store_match; /* each over __address__; a store has to match one. NULL: all */
     size_t store_match_count;

@@ -17,6 +17,12 @@ static bool damaged(struct err *err)
 
 /* ---- requests ---- */
 
+const struct str store_question_methods[STORE_QUESTIONS] = {
+    [STORE_ASKS_SERIES] = STR_INIT("/thanos.Store/Series"),
+    [STORE_ASKS_NAMES] = STR_INIT("/thanos.Store/LabelNames"),
+    [STORE_ASKS_VALUES] = STR_INIT("/thanos.Store/LabelValues"),
+};
+
 /* The three requests have the same fields under other numbers. 0: none. */
 static const struct numbers {
     uint8_t mint, maxt, matchers, disabled, strategy, without, limit, label;
@@ -40,25 +46,16 @@ static unsigned read_aggregates(struct pb_field *f)
 
 static void read_series_field(struct pb_field *f, struct store_request *q)
 {
-    switch (f->number) {
-    case 4:
+    if (f->number == 4)
         q->resolution_ms = pb_i64(f);
-        break;
-    case 5:
+    else if (f->number == 5)
         q->aggregates |= read_aggregates(f);
-        break;
-    case 8:
+    else if (f->number == 8)
         q->skip_chunks = pb_bool(f);
-        break;
-    case 13:
+    else if (f->number == 13)
         q->shard_of = f->bytes;
-        break;
-    case 16:
+    else if (f->number == 16)
         q->batch = f->value < 100000 ? (size_t)f->value : 100000;
-        break;
-    default:
-        break;
-    }
 }
 
 bool store_request_read(struct arena *a, enum store_question kind, struct str message, struct store_request *out, struct err *err)
@@ -385,11 +382,8 @@ void store_chunks_order(struct store_chunks *all)
 
 void store_texts_write(struct buf *out, const struct strs *texts, const struct strs *warnings)
 {
-    for (size_t i = 0; i < texts->n; i++) { /* not pb_write_str(): an empty text is one, too */
-        size_t at = pb_begin(out, 1);
-        buf_str(out, texts->v[i]);
-        pb_end(out, at);
-    }
+    for (size_t i = 0; i < texts->n; i++)
+        pb_write_str(out, 1, texts->v[i]);
     for (size_t i = 0; i < warnings->n; i++)
         pb_write_str(out, 2, warnings->v[i]);
 }

@@ -9,16 +9,16 @@
 #include "model/matcher.h"
 #include "storage/storage.h"
 
-#define STORE_SERIES       "/thanos.Store/Series"
-#define STORE_LABEL_NAMES  "/thanos.Store/LabelNames"
-#define STORE_LABEL_VALUES "/thanos.Store/LabelValues"
-#define STORE_INFO         "/thanos.info.Info/Info"
+#define STORE_INFO "/thanos.info.Info/Info"
 
 /* What a chunk has, as StoreAPI numbers it: 0 samples, 1 + enum aggregate an aggregate. */
 #define STORE_RAW   0
 #define STORE_PARTS (1 + AGGREGATES)
 
 enum store_question { STORE_ASKS_SERIES, STORE_ASKS_NAMES, STORE_ASKS_VALUES };
+
+#define STORE_QUESTIONS 3
+extern const struct str store_question_methods[STORE_QUESTIONS]; /* "/thanos.Store/Series", ... */
 struct store_request {
     enum store_question kind;
     int64_t mint, maxt; /* closed, ms */

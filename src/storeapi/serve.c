@@ -417,91 +417,73 @@ static int status_of(const struct err *err)
     return codes[err->code] ? codes[err->code] : UNKNOWN;
 }
 
-static bool serve_store(const struct store_source *source, enum store_question kind, struct str message, size_t memory_max, store_send *send,
-                        void *arg, struct err *err)
+static bool serve_store(struct serving *s, enum store_question kind, struct str message, struct err *err)
 {
-    struct serving s = { .source = source, .send = send, .arg = arg };
-    arena_init(&s.arena, ARENA_NO_LIMIT);
-    arena_init(&s.scratch, ARENA_NO_LIMIT);
-    s.memory_max = memory_max;
-    bool ok = store_request_read(&s.arena, kind, message, &s.q, err);
-    s.q.borrows_labels = true;
-    ok = ok && source->open(source->arg, &s.arena, &s.q, &s.parts, &s.parts_count, &s.warnings, err);
-    if (ok)
-        ok = kind == STORE_ASKS_SERIES ? serve_series(&s, err) : serve_texts(&s, kind == STORE_ASKS_NAMES, err);
-    for (size_t i = 0; i < s.parts_count; i++)
-        querier_close(s.parts[i].querier);
-    store_request_deinit(&s.q);
-    for (size_t i = 0; i < s.rows_count; i++)
-        mem_free(s.rows[i]->series);
+    arena_init(&s->scratch, ARENA_NO_LIMIT);
+    bool ok = store_request_read(&s->arena, kind, message, &s->q, err);
+    s->q.borrows_labels = true;
+    ok = ok && s->source->open(s->source->arg, &s->arena, &s->q, &s->parts, &s->parts_count, &s->warnings, err) &&
+         (kind == STORE_ASKS_SERIES ? serve_series(s, err) : serve_texts(s, kind == STORE_ASKS_NAMES, err));
+    for (size_t i = 0; i < s->parts_count; i++)
+        querier_close(s->parts[i].querier);
+    store_request_deinit(&s->q);
+    for (size_t i = 0; i < s->rows_count; i++)
+        mem_free(s->rows[i]->series);
     for (size_t i = 0; i < TILE_ROWS; i++)
-        buf_deinit(&s.tile[i].bytes);
-    mem_free(s.rows);
-    mem_free(s.chunks.v);
-    map64_deinit(&s.by_fingerprint);
-    arena_deinit(&s.scratch);
-    buf_deinit(&s.frame);
-    arena_deinit(&s.arena);
+        buf_deinit(&s->tile[i].bytes);
+    mem_free(s->rows);
+    mem_free(s->chunks.v);
+    map64_deinit(&s->by_fingerprint);
+    arena_deinit(&s->scratch);
     return ok;
 }
 
-static bool serve_info(const struct store_source *source, store_send *send, void *arg, struct err *err)
+static bool serve_info(struct serving *s, struct err *err)
 {
-    struct arena a;
     struct store_info info = { 0 };
-    struct buf out = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
-    source->info(source->arg, &a, &info);
-    store_info_write(&out, &info);
-    bool ok = !info.is_starting || err_set(err, ERR_UNAVAILABLE, "the store is starting");
-    if (ok)
-        (void)!send(arg, buf_view(&out));
-    buf_deinit(&out);
-    arena_deinit(&a);
-    return ok;
+    s->source->info(s->source->arg, &s->arena, &info);
+    if (info.is_starting)
+        return err_set(err, ERR_UNAVAILABLE, "the store is starting");
+    store_info_write(&s->frame, &info);
+    flush(s);
+    return true;
 }
 
-static bool serve_topic(const struct store_source *source, enum store_topic t, struct str message, store_send *send, void *arg, struct err *err)
+static bool serve_topic(struct serving *s, enum store_topic t, struct str message, struct err *err)
 {
-    struct arena a;
-    struct buf path = { 0 };
     struct str data;
     struct labels external;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = store_topic_path(t, message, &path, err) && source->ask(source->arg, &a, buf_view(&path), &data, &external, err) &&
-              store_topic_send(t, data, external, send, arg, err);
-    buf_deinit(&path);
-    arena_deinit(&a);
-    return ok;
+    struct buf *path = &s->frame; /* which is not needed otherwise */
+    return store_topic_path(t, message, path, err) && s->source->ask(s->source->arg, &s->arena, buf_view(path), &data, &external, err) &&
+           store_topic_send(t, data, external, s->send, s->arg, err);
 }
 
-void store_serve(const struct store_source *s, struct str method, struct str message, size_t memory_max, const _Atomic int *stop, store_send *send, void *arg,
-                 int *status, struct err *err)
+/* n: it is none of them. */
+static size_t place_of(struct str method, const struct str *methods, size_t n)
 {
-    static const struct str methods[] = { [STORE_ASKS_SERIES] = STR_INIT(STORE_SERIES), [STORE_ASKS_NAMES] = STR_INIT(STORE_LABEL_NAMES),
-                                          [STORE_ASKS_VALUES] = STR_INIT(STORE_LABEL_VALUES) };
+    size_t i = 0;
+    while (i < n && !str_eq(method, methods[i]))
+        i++;
+    return i;
+}
+
+void store_serve(const struct store_source *source, struct str method, struct str message, size_t memory_max, const _Atomic int *stop,
+                 store_send *send, void *arg, int *status, struct err *err)
+{
+    const size_t question = place_of(method, store_question_methods, STORE_QUESTIONS), topic = place_of(method, store_topic_methods, STORE_TOPICS);
+    struct serving s = { .source = source, .send = send, .arg = arg, .memory_max = memory_max };
+    arena_init(&s.arena, ARENA_NO_LIMIT);
     *status = OK;
     if (str_eq(method, STR(STORE_INFO))) {
-        if (!serve_info(s, send, arg, err))
-            *status = status_of(err);
-        return;
+        *status = serve_info(&s, err) ? OK : status_of(err);
+    } else if (question < STORE_QUESTIONS) {
+        *status = serve_store(&s, (enum store_question)question, message, err) ? OK : status_of(err);
+    } else if (source->ask && topic < STORE_TOPICS) {
+        *status = serve_topic(&s, (enum store_topic)topic, message, err) ? OK : status_of(err);
+    } else if (!source->query || !source->query(source->arg, method, message, stop, send, arg, status, err)) {
+        *status = UNIMPLEMENTED;
+        err_set(err, ERR_NOT_FOUND, "unknown method %.*s", STR_ARG(method));
     }
-    for (size_t i = 0; i < ARRAY_LEN(methods); i++) {
-        if (!str_eq(method, methods[i]))
-            continue;
-        if (!serve_store(s, (enum store_question)i, message, memory_max, send, arg, err))
-            *status = status_of(err);
-        return;
-    }
-    for (size_t i = 0; s->ask && i < STORE_TOPICS; i++) {
-        if (!str_eq(method, store_topic_methods[i]))
-            continue;
-        if (!serve_topic(s, (enum store_topic)i, message, send, arg, err))
-            *status = status_of(err);
-        return;
-    }
-    if (s->query && s->query(s->arg, method, message, stop, send, arg, status, err))
-        return;
-    *status = UNIMPLEMENTED;
-    err_set(err, ERR_NOT_FOUND, "unknown method %.*s", STR_ARG(method));
+    buf_deinit(&s.frame);
+    arena_deinit(&s.arena);
 }

@@ -22,12 +22,6 @@ struct question {
     int64_t limit, start, end;
 };
 
-static void param(struct buf *b, const char *name, struct str value)
-{
-    buf_printf(b, "&%s=", name);
-    http_query_escape(b, value);
-}
-
 static void param_choice(struct buf *b, const char *name, uint64_t choice, const char *one, const char *two)
 {
     if (choice == 1 || choice == 2)
@@ -48,13 +42,13 @@ static void write_path(enum store_topic t, const struct question *q, struct buf 
     case TOPIC_METADATA:
         buf_c(b, "metadata?");
         if (q->text.n)
-            param(b, "metric", q->text);
+            http_form_add(b, "metric", q->text);
         if (q->limit >= 0)
             buf_printf(b, "&limit=%lld", (long long)q->limit);
         break;
     case TOPIC_EXEMPLARS:
         buf_c(b, "query_exemplars?");
-        param(b, "query", q->text);
+        http_form_add(b, "query", q->text);
         buf_printf(b, "&start=%.3f&end=%.3f", (double)q->start / 1000, (double)q->end / 1000);
         break;
     case TOPIC_STATISTICS:
@@ -194,20 +188,8 @@ static void write_labels(struct sending *s, uint32_t number, struct labels ls, b
         ls = labels_normalize(v, ls.n + s->external.n); /* the last of equal names stays */
     }
     size_t set = pb_begin(&s->out, number);
-    for (size_t i = 0; i < ls.n; i++) {
-        size_t one = pb_begin(&s->out, 1);
-        pb_write_str(&s->out, 1, ls.v[i].name);
-        pb_write_str(&s->out, 2, ls.v[i].value);
-        pb_end(&s->out, one);
-    }
+    labels_write_pb(&s->out, 1, ls);
     pb_end(&s->out, set);
-}
-
-static void put_labels(struct sending *s, uint32_t number, bool own)
-{
-    struct labels ls;
-    labels_read_json(&s->r, &s->arena, &ls);
-    write_labels(s, number, ls, own);
 }
 
 static void put_time(struct sending *s, uint32_t number)
@@ -231,10 +213,9 @@ static double take_number(struct json_reader *r)
 {
     struct str text;
     double v = 0;
-    bool range;
     if (jr_peek(r) != JR_STRING)
         jr_f64(r, &v);
-    else if (jr_str(r, &text) && !num_parse_f64(text, &v, &range))
+    else if (jr_str(r, &text) && !num_parse_f64(text, &v, NULL))
         jr_fail(r, "\"%.*s\" is no number", STR_ARG(text));
     return v;
 }
@@ -256,19 +237,14 @@ static void put_object(struct sending *s, uint32_t number, const struct topic_me
 /* What a rule is stands in it, perhaps at its end. */
 static void put_rule(struct sending *s, uint32_t number)
 {
-    struct json_reader whole = s->r, look;
-    struct str raw, key, type = STR_EMPTY;
-    if (!jr_raw(&s->r, &raw))
-        return;
-    json_reader_init(&look, raw, &s->arena);
-    jr_object(&look);
-    while (jr_member(&look, &key))
+    struct json_reader look = s->r;
+    struct str key, type = STR_EMPTY;
+    for (jr_object(&look); jr_member(&look, &key);)
         if (str_eq(key, STR("type")))
             jr_str(&look, &type);
         else
             jr_skip(&look);
     bool is_alert = str_eq(type, STR("alerting"));
-    s->r = whole;
     size_t rule = pb_begin(&s->out, number);
     put_object(s, is_alert ? 2 : 1, is_alert ? &topic_alert : &topic_recording);
     pb_end(&s->out, rule);
@@ -277,6 +253,7 @@ static void put_rule(struct sending *s, uint32_t number)
 static void put_value(struct sending *s, const struct topic_field *f)
 {
     struct str text;
+    struct labels ls;
     int64_t whole = 0;
     if (jr_peek(&s->r) == JR_NULL) {
         jr_skip(&s->r);
@@ -302,7 +279,8 @@ static void put_value(struct sending *s, const struct topic_field *f)
         break;
     case LABELS:
     case OWN_LABELS:
-        put_labels(s, f->number, f->kind == OWN_LABELS);
+        labels_read_json(&s->r, &s->arena, &ls);
+        write_labels(s, f->number, ls, f->kind == OWN_LABELS);
         break;
     case WORD:
         put_word(s, f);

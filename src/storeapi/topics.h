@@ -29,5 +29,6 @@ void store_target_write_json(struct json_writer *w, struct str target, bool acti
 void store_meta_write_json(struct json_writer *w, struct str meta);
 /* A field that is a set of labels, sorted, in the arena. */
 void store_topic_labels(struct arena *a, struct str set, const struct str_list *without, struct labels *out);
+struct wire_time store_topic_time(struct str timestamp); /* a field that is one; ns is -1 if they are out of range */
 
 #endif

@@ -33,17 +33,21 @@ void store_topic_labels(struct arena *a, struct str set, const struct str_list *
 {
     struct pb_reader r;
     struct pb_field f, name, value;
+    struct label *v = arena_alloc_array(a, pb_count(set, 1), sizeof *v);
     size_t n = 0;
-    pb_reader_init(&r, set);
-    while (pb_next(&r, &f))
-        n += f.number == 1;
-    struct label *v = arena_alloc_array(a, n, sizeof *v);
-    n = 0;
     pb_reader_init(&r, set);
     while (pb_next(&r, &f))
         if (f.number == 1 && find(f.bytes, 1, &name) && find(f.bytes, 2, &value) && !has(without, name.bytes))
             v[n++] = (struct label){ name.bytes, value.bytes };
     *out = labels_normalize(v, n);
+}
+
+struct wire_time store_topic_time(struct str timestamp)
+{
+    struct pb_field s, ns;
+    (void)find(timestamp, 1, &s);
+    (void)find(timestamp, 2, &ns);
+    return (struct wire_time){ pb_i64(&s), ns.value < 1000000000 ? (int32_t)ns.value : -1 };
 }
 
 static void write_labels(struct json_writer *w, struct str set, const struct str_list *without)
@@ -58,12 +62,9 @@ static void write_labels(struct json_writer *w, struct str set, const struct str
 
 static void write_time(struct json_writer *w, struct str timestamp, bool given)
 {
-    struct pb_field s, ns;
+    const struct wire_time t = store_topic_time(timestamp);
     struct buf text = { 0 };
-    (void)find(timestamp, 1, &s);
-    (void)find(timestamp, 2, &ns);
-    bool whole = given && ns.value < 1000000000 && pb_i64(&s) > -62135596800 && pb_i64(&s) < 253402300800;
-    rfc3339_write_nano(&text, whole ? (struct wire_time){ pb_i64(&s), (int32_t)ns.value } : WIRE_TIME_ZERO, 0);
+    rfc3339_write_nano(&text, given && t.ns >= 0 && t.s > -62135596800 && t.s < 253402300800 ? t : WIRE_TIME_ZERO, 0);
     jw_str(w, buf_view(&text));
     buf_deinit(&text);
 }
@@ -78,18 +79,20 @@ static void write_word(struct json_writer *w, const char *const *words, uint64_t
 
 static void write_fields(struct json_writer *w, const struct topic_message *m, struct str message, const struct str_list *without);
 
+static void write_whole(struct json_writer *w, const struct topic_message *m, struct str message, const struct str_list *without)
+{
+    jw_object(w);
+    write_fields(w, m, message, without);
+    jw_object_end(w);
+}
+
 static void write_each(struct json_writer *w, const struct topic_message *type, struct str message, uint32_t number)
 {
     struct pb_reader r;
     struct pb_field one;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &one)) {
-        if (one.number != number)
-            continue;
-        jw_object(w);
-        write_fields(w, type, one.bytes, NULL);
-        jw_object_end(w);
-    }
+    for (pb_reader_init(&r, message); pb_next(&r, &one);)
+        if (one.number == number)
+            write_whole(w, type, one.bytes, NULL);
 }
 
 static void write_field(struct json_writer *w, const struct topic_field *f, struct str message, const struct str_list *without)
@@ -116,10 +119,8 @@ static void write_field(struct json_writer *w, const struct topic_field *f, stru
         write_time(w, v.bytes, given);
         break;
     case LABELS:
-        write_labels(w, v.bytes, NULL);
-        break;
     case OWN_LABELS:
-        write_labels(w, v.bytes, without);
+        write_labels(w, v.bytes, f->kind == OWN_LABELS ? without : NULL);
         break;
     case WORD:
         write_word(w, f->words, v.value);
@@ -157,13 +158,6 @@ void store_alerts_write_json(struct json_writer *w, struct str rule)
     struct pb_field alert;
     if (find(rule, 2, &alert))
         write_each(w, &topic_instance, alert.bytes, 7);
-}
-
-static void write_whole(struct json_writer *w, const struct topic_message *m, struct str message, const struct str_list *without)
-{
-    jw_object(w);
-    write_fields(w, m, message, without);
-    jw_object_end(w);
 }
 
 void store_target_write_json(struct json_writer *w, struct str target, bool active, const struct str_list *without)
