@@ -2,6 +2,7 @@
  * the keeper's to answer. */
 #include "alertmanager/alert_thread_int.h"
 
+#include "alertmanager/mesh_thread.h"
 #include "base/mem.h"
 
 static void answer(struct api_ask *q, bool ok)
@@ -10,13 +11,20 @@ static void answer(struct api_ask *q, bool ok)
     q->done(q);
 }
 
+static void read_view(void *arg)
+{
+    answer(arg, true);
+}
+
 static void answer_with_view(struct alert_thread *t, struct api_ask *q)
 {
-    q->ok = true;
-    if (q->takes_long)
-        reader_thread_hand(t->reader, q);
-    else
-        q->done(q);
+    if (!q->takes_long) {
+        answer(q, true);
+        return;
+    }
+    struct loop_call *call = ARENA_NEW(q->arena, struct loop_call);
+    *call = (struct loop_call){ .run = read_view, .arg = q };
+    loop_post(t->reader.loop, call);
 }
 
 void alert_thread_answer_unavailable(struct api_ask *q)
@@ -79,13 +87,12 @@ static void get_silence(struct alert_thread *t, struct api_ask *q)
     answer(q, s != NULL);
 }
 
-static void get_status(struct alert_thread *t, struct api_ask *q)
+void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out)
 {
-    if (t->hooks.cluster)
-        t->hooks.cluster(t->hooks.arg, q->arena, &q->cluster);
+    if (t->mesh)
+        mesh_thread_status(t->mesh, a, out);
     else
-        q->cluster = (struct api_cluster){ .status = STR("disabled") };
-    answer(q, true);
+        *out = (struct api_cluster){ .status = STR("disabled") };
 }
 
 static void look_up_way(struct alert_thread *t, struct keeper_now now, struct api_way *way)
@@ -140,7 +147,8 @@ void alert_thread_handle_ask(struct alert_thread *t, struct api_ask *q)
         ask_keeper(t, q, KEEPER_EXPIRE_SILENCE);
         return;
     case API_STATUS:
-        get_status(t, q);
+        alert_thread_cluster(t, q->arena, &q->cluster);
+        answer(q, true);
         return;
     case API_NODES:
         alert_rounds_nodes(t, q);

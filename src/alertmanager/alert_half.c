@@ -1,5 +1,4 @@
-/* What the alert thread decides goes to the send thread and the mesh, and their results come back to it as mail. The functions
- * between them only name the receiver: each thread knows its own work, and no other thread. */
+/* What the alert thread decides goes to the send thread and the mesh, and their results come back to it as mail. */
 #include "alertmanager/alert_half.h"
 
 #include "alertmanager/alert_thread.h"
@@ -10,7 +9,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
-#include "crypto/aead.h"
 #include "io/clock_io.h"
 #include "io/zones.h"
 #include "notify/render_data.h"
@@ -22,7 +20,8 @@ struct alert_half_stats {
 };
 
 struct alert_half {
-    struct alert_half_options o;
+    const struct process *process;
+    struct mesh_thread_options o;
     struct alert_half_stats stats;
     struct alert_thread *alerts;
     struct send_thread *send;
@@ -51,72 +50,13 @@ static const struct metric_desc alone_metrics[] = {
            "Indicates whether the clustering is enabled or not."),
 };
 
-/* ---- hooks of the threads ---- */
-
-static void to_send(void *arg, const struct notify_attempt *attempt)
-{
-    send_thread_attempt(((struct alert_half *)arg)->send, attempt);
-}
-
-static void to_send_cancel(void *arg, uint64_t attempt)
-{
-    send_thread_cancel(((struct alert_half *)arg)->send, attempt);
-}
-
-static void to_mesh(void *arg, struct str key, struct str record, bool relay)
-{
-    mesh_thread_broadcast(((struct alert_half *)arg)->mesh, key, record, relay);
-}
-
-static void to_mesh_one(void *arg, struct str to, struct str key, struct str bytes)
-{
-    mesh_thread_send(((struct alert_half *)arg)->mesh, to, key, bytes);
-}
-
-static void to_mesh_claim(void *arg, struct str to, struct str bytes)
-{
-    mesh_thread_claim(((struct alert_half *)arg)->mesh, to, bytes);
-}
-
-static void to_mesh_hear(void *arg, uint64_t id)
-{
-    mesh_thread_hear(((struct alert_half *)arg)->mesh, id);
-}
-
-static uint64_t pauses(void *arg, mono_ms now)
-{
-    return mesh_thread_pauses(((struct alert_half *)arg)->mesh, now);
-}
-
-static void cluster_status(void *arg, struct arena *arena, struct api_cluster *out)
-{
-    mesh_thread_status(((struct alert_half *)arg)->mesh, arena, out);
-}
-
-static void to_recorder(void *arg, struct buf *lines)
-{
-    event_recorder_take(((struct alert_half *)arg)->recorder, lines);
-}
-
-static void to_alerts(void *arg, struct notify_result *r)
-{
-    alert_thread_result(((struct alert_half *)arg)->alerts, r);
-}
-
-static void to_alerts_end(void *arg)
-{
-    alert_thread_results_end(((struct alert_half *)arg)->alerts);
-}
-
 /* ---- configuration ---- */
 
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct alert_half *h = arg;
-    const struct generation_options options = { .external_url = h->o.external_url, .hostname = h->o.hostname,
-                                                .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
-                                                .fs = h->o.fs,
-                                                .retention_ms = h->o.options->data_retention_ns / 1000000 };
+    const struct generation_options options = { .external_url = h->process->external_url, .hostname = h->process->hostname,
+                                                .fs = h->process->fs };
     *prepared = generation_new((struct config *)(uintptr_t)config_retain(c), &options, err);
     return *prepared != NULL;
 }
@@ -145,7 +85,7 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
         mesh_thread_reload(h->mesh);
     if (h->mesh && !h->joined && !mesh_thread_join(h->mesh, h->alerts, &err)) {
         log_error("The cluster cannot be joined", LOG_ERR(&err));
-        h->o.fatal(h->o.fatal_arg);
+        h->o.fatal(h->o.arg);
     }
     h->joined = true;
     alert_thread_configure(h->alerts, &h->next->dispatch, applied, h);
@@ -163,97 +103,56 @@ static void ended(void *arg, bool ok, wall_ms at)
     h->next = NULL;
     gauge_set(&h->stats.config_hash, h->generation->config->hash);
     generation_release(old);
-    generation_log(h->generation, h->o.options->data_retention_ns / 1000000);
+    generation_log(h->generation, h->process->options->data_retention_ns / 1000000);
 }
 
 /* ---- start and end ---- */
 
 static void register_metrics(struct alert_half *h)
 {
-    metric_registry_add(h->o.registry, metrics, ARRAY_LEN(metrics), &h->stats, NULL, NULL);
-    if (h->o.options->cluster_listen_address.n == 0)
-        metric_registry_add(h->o.registry, alone_metrics, ARRAY_LEN(alone_metrics), &h->stats, NULL, NULL);
+    metric_registry_add(h->process->registry, metrics, ARRAY_LEN(metrics), &h->stats, NULL, NULL);
+    if (h->process->options->cluster_listen_address.n == 0)
+        metric_registry_add(h->process->registry, alone_metrics, ARRAY_LEN(alone_metrics), &h->stats, NULL, NULL);
     gauge_set(&h->stats.build_info, 1);
 }
 
-static bool start_mesh(struct alert_half *h, uint64_t seed, struct err *err)
+static bool start(struct alert_half *h, struct err *err)
 {
-    const struct mesh_thread_options mesh = { .options = h->o.options, .fs = h->o.fs, .seed = seed, .registry = h->o.registry,
-                                              .loop_metrics = h->o.loop_metrics, .mailbox_metrics = h->o.mailbox_metrics,
-                                              .external_url = h->o.external_url, .web = h->o.web, .fatal = h->o.fatal, .fatal_arg = h->o.fatal_arg,
-                                              .other_keys = h->o.other_keys, .other = h->o.other, .other_arg = h->o.other_arg };
-    h->mesh = mesh_thread_start(&mesh, err);
-    return h->mesh || err_wrap(err, "unable to initialize gossip mesh");
-}
-
-static bool start_send(struct alert_half *h, struct err *err)
-{
-    const struct send_thread_options send = { .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
-                                              .registry = h->o.registry, .loop_metrics = h->o.loop_metrics,
-                                              .mailbox_metrics = h->o.mailbox_metrics, .result = to_alerts,
-                                              .results_end = to_alerts_end, .arg = h };
-    h->send = send_thread_start(&send, err);
-    return h->send != NULL;
-}
-
-static bool start_recorder(struct alert_half *h, struct err *err)
-{
-    if (feature_on(h->o.features, FEATURE_EVENT_RECORDER))
-        h->recorder = event_recorder_start(h->o.fs, h->o.hostname, h->o.registry, err);
-    return h->recorder || !feature_on(h->o.features, FEATURE_EVENT_RECORDER);
-}
-
-static bool start_alerts(struct alert_half *h, uint64_t seed, struct err *err)
-{
-    const struct features *f = h->o.features;
-    const struct alert_thread_options options = {
-        .options = h->o.options, .fs = h->o.fs, .hostname = h->o.hostname, .mode = features_matcher_mode(f),
-        .receiver_names_in_metrics = feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS),
-        .group_keys_in_metrics = feature_on(f, FEATURE_GROUP_KEY_IN_METRICS),
-        .alert_names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS),
-        .clustered = h->mesh != NULL, .seed = seed, .registry = h->o.registry, .loop_metrics = h->o.loop_metrics,
-        .mailbox_metrics = h->o.mailbox_metrics,
-    };
-    const struct alert_thread_hooks hooks = { .arg = h, .attempt = to_send, .cancel = to_send_cancel,
-                                              .broadcast = h->mesh ? to_mesh : NULL,
-                                              .send = h->mesh ? to_mesh_one : NULL,
-                                              .claim = h->mesh ? to_mesh_claim : NULL,
-                                              .hear = h->mesh ? to_mesh_hear : NULL, .pauses = h->mesh ? pauses : NULL,
-                                              .cluster = h->mesh ? cluster_status : NULL,
-                                              .events = h->recorder ? to_recorder : NULL };
-    h->alerts = alert_thread_start(&options, &hooks, err);
+    const struct process *p = h->process;
+    if (p->options->cluster_listen_address.n && !(h->mesh = mesh_thread_start(p, &h->o, err)))
+        return err_wrap(err, "unable to initialize gossip mesh");
+    h->send = send_thread_start(p, &h->alerts, err);
+    if (!h->send || (feature_on(&p->features, FEATURE_EVENT_RECORDER) && !(h->recorder = event_recorder_start(p, err))))
+        return false;
+    h->alerts = alert_thread_start(p, h->send, h->mesh, h->recorder, err);
     return h->alerts != NULL;
 }
 
-struct alert_half *alert_half_start(const struct alert_half_options *options, struct err *err)
+struct alert_half *alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct err *err)
 {
     struct alert_half *h = MEM_NEW(struct alert_half);
-    uint64_t seed;
-    h->o = *options;
-    crypto_random(&seed, sizeof seed);
+    h->process = p;
+    h->o = *mesh;
     register_metrics(h);
-    bool ok = (options->options->cluster_listen_address.n == 0 || start_mesh(h, seed, err)) && start_send(h, err) &&
-              start_recorder(h, err) && start_alerts(h, seed, err);
-    if (!ok) {
-        alert_half_quiesce(h, 0);
+    if (!start(h, err)) {
         alert_half_stop(h);
         alert_half_free(h);
         return NULL;
     }
-    const struct reload_participant participant = { .arg = h, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended };
-    reload_add(options->reload, &participant);
+    reload_add(p->reload, &(struct reload_participant){ .arg = h, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
     return h;
 }
 
-void alert_half_tell(struct alert_half *h, struct str key, struct str bytes)
+void alert_half_tell(void *alert_half, struct str key, struct str bytes)
 {
+    struct alert_half *h = alert_half;
     if (h->mesh)
         mesh_thread_broadcast(h->mesh, key, bytes, false);
 }
 
-void alert_half_ask(struct alert_half *h, struct api_ask *q)
+void alert_half_ask(void *alert_half, struct api_ask *q)
 {
-    alert_thread_ask(h->alerts, q);
+    alert_thread_ask(((struct alert_half *)alert_half)->alerts, q);
 }
 
 bool alert_half_is_ready(struct alert_half *h, struct buf *why)
@@ -268,12 +167,12 @@ uint64_t alert_half_source(const struct alert_half *h)
 
 void alert_half_quiesce(struct alert_half *h, int64_t drain_ms)
 {
-    if (!h || !h->alerts)
+    if (!h)
         return;
     alert_thread_quiesce(h->alerts);
     const mono_ms end = mono_add(clock_mono(), drain_ms);
     while (send_thread_in_flight(h->send) > 0 && mono_before(clock_mono(), end))
-        loop_turn(h->o.loop, IN_FLIGHT_POLL_MS);
+        loop_turn(h->process->loop, IN_FLIGHT_POLL_MS);
 }
 
 void alert_half_stop(struct alert_half *h)

@@ -2,6 +2,7 @@
  * member list prolongs and ends acknowledgements (keeper/acks.h). */
 #include "alertmanager/alert_thread_int.h"
 
+#include "alertmanager/mesh_thread.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/clock_io.h"
@@ -87,14 +88,14 @@ static void send_card(struct alert_thread *t, bool leaving)
     struct buf card = { 0 };
     struct api_cluster cluster;
     struct arena a;
-    if (!t->hooks.broadcast || !t->hooks.cluster)
+    if (!t->mesh)
         return;
     arena_init(&a, ARENA_NO_LIMIT);
-    t->hooks.cluster(t->hooks.arg, &a, &cluster);
+    mesh_thread_status(t->mesh, &a, &cluster);
     const struct api_node n = self(t, &cluster);
     if (cluster.peers_count > 1) {
         node_card_write(&card, &n, clock_wall_ms(), leaving);
-        t->hooks.broadcast(t->hooks.arg, STR(NODE_CARDS_MESH_KEY), buf_view(&card), false);
+        mesh_thread_broadcast(t->mesh, STR(NODE_CARDS_MESH_KEY), buf_view(&card), false);
     }
     buf_deinit(&card);
     arena_deinit(&a);
@@ -102,10 +103,7 @@ static void send_card(struct alert_thread *t, bool leaving)
 
 void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q)
 {
-    if (t->hooks.cluster)
-        t->hooks.cluster(t->hooks.arg, q->arena, &q->cluster);
-    else
-        q->cluster = (struct api_cluster){ .status = STR("disabled") };
+    alert_thread_cluster(t, q->arena, &q->cluster);
     const struct api_node n = self(t, &q->cluster);
     node_cards_list(t->cards, q->arena, loop_now(t->loop), &q->cluster, &n, q);
 }

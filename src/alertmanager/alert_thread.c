@@ -1,9 +1,12 @@
-/* What arrives is a mail; it becomes an event of the keeper's, whose effects are performed at once: calls of the hooks, jobs for
+/* What arrives is a mail; it becomes an event of the keeper's, whose effects are performed at once: mail for other threads, jobs for
  * the disk thread, answers, lines of log. Each turn of the loop ends in end_turn(): what the keeper has gathered for the disk
  * leaves, and the timer is armed for its deadline. */
 #include "alertmanager/alert_thread_int.h"
 
+#include "alertmanager/event_recorder.h"
 #include "alertmanager/generation.h"
+#include "alertmanager/mesh_thread.h"
+#include "alertmanager/send_thread.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/version.h"
@@ -56,12 +59,10 @@ static void log_notice(const struct notify_notice *n)
 {
     switch (n->kind) {
     case NOTIFY_NOTICE_FLUSH_FAILED:
-        log_error("Notify for alerts failed", LOG_STR("component", STR("dispatcher")), LOG_INT("num_alerts", n->alerts),
-                  LOG_STR("aggrGroup", n->group_key), LOG_STR("err", n->err));
-        return;
     case NOTIFY_NOTICE_FLUSH_CANCELLED:
-        log_debug("Notify for alerts failed", LOG_STR("component", STR("dispatcher")), LOG_INT("num_alerts", n->alerts),
-                  LOG_STR("aggrGroup", n->group_key), LOG_STR("err", n->err));
+        LOG_AT(n->kind == NOTIFY_NOTICE_FLUSH_FAILED ? LOG_ERROR : LOG_DEBUG, "Notify for alerts failed",
+               LOG_STR("component", STR("dispatcher")), LOG_INT("num_alerts", n->alerts), LOG_STR("aggrGroup", n->group_key),
+               LOG_STR("err", n->err));
         return;
     case NOTIFY_NOTICE_RETRY:
         log_warn("Notify attempt failed, will retry later", LOG_STR("component", STR("dispatcher")),
@@ -71,14 +72,10 @@ static void log_notice(const struct notify_notice *n)
     case NOTIFY_NOTICE_REFUSED:
         return;
     case NOTIFY_NOTICE_RECOVERED:
-        log_info("Notify success", LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
-                 LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key),
-                 LOG_INT("attempts", n->attempts), LOG_F64("duration", n->seconds));
-        return;
     case NOTIFY_NOTICE_SENT:
-        log_debug("Notify success", LOG_STR("component", STR("dispatcher")), LOG_STR("receiver", n->receiver),
-                  LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key),
-                  LOG_INT("attempts", n->attempts), LOG_F64("duration", n->seconds));
+        LOG_AT(n->kind == NOTIFY_NOTICE_SENT ? LOG_DEBUG : LOG_INFO, "Notify success", LOG_STR("component", STR("dispatcher")),
+               LOG_STR("receiver", n->receiver), LOG_STR("integration", n->integration), LOG_STR("aggrGroup", n->group_key),
+               LOG_INT("attempts", n->attempts), LOG_F64("duration", n->seconds));
         return;
     case NOTIFY_NOTICE_FLUSHING:
         log_debug("flushing", LOG_STR("component", STR("dispatcher")), LOG_STR("aggrGroup", n->group_key),
@@ -122,22 +119,22 @@ static void log_silence(const struct silence_change *c)
 
 static void broadcast(struct alert_thread *t, struct str key, struct str record, bool relay)
 {
-    if (t->hooks.broadcast)
-        t->hooks.broadcast(t->hooks.arg, key, record, relay);
+    if (t->mesh)
+        mesh_thread_broadcast(t->mesh, key, record, relay);
 }
 
 /* States are compared so long before a turn, and again after two thirds of that. Who goes first has had time to speak by then, also
  * where the peer timeout is short. */
 static int64_t turn_lead_ms(const struct alert_thread *t)
 {
-    int64_t ms = t->o.options->cluster_peer_timeout_ns / 1000000 * 3 / 4;
+    int64_t ms = t->process->options->cluster_peer_timeout_ns / 1000000 * 3 / 4;
     return ms > TURN_LEAD_MS ? TURN_LEAD_MS : ms < TURN_LEAD_MS_MIN ? TURN_LEAD_MS_MIN : ms;
 }
 
 /* Whoever stands behind us decides a peer timeout after us whether it has heard of what we said. */
 static mono_ms before_next_turn(const struct alert_thread *t)
 {
-    int64_t turn_ms = t->o.options->cluster_peer_timeout_ns / 1000000;
+    int64_t turn_ms = t->process->options->cluster_peer_timeout_ns / 1000000;
     return mono_add(t->logged_at, turn_ms > 2 * TURN_LEAD_MS ? turn_ms - TURN_LEAD_MS : turn_ms / 2);
 }
 
@@ -145,10 +142,10 @@ static void perform_notify(struct alert_thread *t, struct notify_effect *e)
 {
     switch (e->kind) {
     case NOTIFY_ATTEMPT:
-        t->hooks.attempt(t->hooks.arg, &e->attempt);
+        send_thread_attempt(t->send, &e->attempt);
         break;
     case NOTIFY_CANCEL:
-        t->hooks.cancel(t->hooks.arg, e->attempt.id);
+        send_thread_cancel(t->send, e->attempt.id);
         break;
     case NOTIFY_RECORD:
         t->logged_at = loop_now(t->loop);
@@ -160,12 +157,12 @@ static void perform_notify(struct alert_thread *t, struct notify_effect *e)
         broadcast(t, STR("nfl"), e->bytes, false);
         break;
     case NOTIFY_CLAIM:
-        if (t->hooks.claim)
+        if (t->mesh)
             claim_outbox_add(&t->claims, e->to, &e->claim);
         break;
     case NOTIFY_HEAR:
-        if (t->hooks.hear)
-            t->hooks.hear(t->hooks.arg, e->hear);
+        if (t->mesh)
+            mesh_thread_hear(t->mesh, e->hear);
         break;
     case NOTIFY_NOTICE:
         log_notice(&e->notice);
@@ -181,10 +178,8 @@ static void perform_kept(struct alert_thread *t, struct keeper_effect *e)
         alert_thread_answer_kept(e->ask);
         break;
     case KEEPER_BROADCAST:
-        broadcast(t, e->key, e->bytes, false);
-        break;
     case KEEPER_RELAY:
-        broadcast(t, e->key, e->bytes, true);
+        broadcast(t, e->key, e->bytes, e->kind == KEEPER_RELAY);
         break;
     case KEEPER_DISK:
         t->disk_mail[e->job->kind].job = e->job;
@@ -192,10 +187,10 @@ static void perform_kept(struct alert_thread *t, struct keeper_effect *e)
         break;
     case KEEPER_CHANGED:
         alert_rounds_soon(t);
-        if (t->o.options->log_silences)
+        if (t->process->options->log_silences)
             log_silence(&e->change);
         history_log_silence(t->history, clock_agreed_ms(), &e->change);
-        if (t->hooks.events && e->change.kind != SILENCE_EXPIRED_NOW)
+        if (t->recorder && e->change.kind != SILENCE_EXPIRED_NOW)
             events_silence(&t->events, clock_agreed(), e->change.silence, e->change.kind == SILENCE_UPDATED);
         break;
     case KEEPER_ALERT:
@@ -239,7 +234,7 @@ static void feed(struct alert_thread *t, const struct dispatch_event *ev)
 /* Whatever comes first after a pause: the dispatcher must not act on what it knew before. */
 static void mind_pauses(struct alert_thread *t)
 {
-    uint64_t pauses = t->hooks.pauses ? t->hooks.pauses(t->hooks.arg, loop_now(t->loop)) : 0;
+    uint64_t pauses = t->mesh ? mesh_thread_pauses(t->mesh, loop_now(t->loop)) : 0;
     if (pauses == t->pauses)
         return;
     t->pauses = pauses;
@@ -278,29 +273,26 @@ static void turn_tick(void *arg)
     t->turn_told = loop_now(t->loop);
     bool again = t->has_upstream && mono_before(t->turn_told, before_next_turn(t)); /* something was said meanwhile */
     t->show_at = again ? before_next_turn(t) : (mono_ms){ 0 };
-    t->on_turn(t->on_turn_arg);
+    mesh_thread_before_turn(t->mesh);
     turn_soon(t);
 }
 
-static void arm_turn(struct alert_thread *t)
+void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer, mono_ms due)
 {
-    mono_ms due = t->on_turn ? dispatch_next_turn(keeper_dispatch(t->keeper)) : MONO_NEVER;
-    mono_ms earliest = mono_add(t->turn_told, turn_lead_ms(t) * 2 / 3);
-    due = mono_add(due, -turn_lead_ms(t));
-    if (t->on_turn && t->show_at.ms)
-        due = mono_min(due, t->show_at);
-    if (due.ms == INT64_MAX) {
-        loop_timer_stop(t->loop, &t->turn_timer);
-        return;
-    }
-    loop_timer_at(t->loop, &t->turn_timer, mono_before(due, earliest) ? earliest : due);
+    if (due.ms == INT64_MAX)
+        loop_timer_stop(t->loop, timer);
+    else
+        loop_timer_at(t->loop, timer, due);
 }
 
-void alert_thread_on_turn(struct alert_thread *t, void (*turn)(void *arg), void *arg)
+/* Shortly before a notification that waits for its turn is decided, and again while others follow. */
+static void arm_turn(struct alert_thread *t)
 {
-    t->on_turn = turn;
-    t->on_turn_arg = arg;
-    arm_turn(t);
+    mono_ms due = mono_add(dispatch_next_turn(keeper_dispatch(t->keeper)), -turn_lead_ms(t));
+    mono_ms earliest = mono_add(t->turn_told, turn_lead_ms(t) * 2 / 3);
+    if (t->show_at.ms)
+        due = mono_min(due, t->show_at);
+    alert_thread_arm(t, &t->turn_timer, mono_before(due, earliest) ? earliest : due);
 }
 
 static void claims_tick(void *arg)
@@ -344,15 +336,12 @@ static void end_turn(void *arg)
     alert_thread_answer_groups(t, false);
     publish_trouble(t);
     if (t->events.lines.n)
-        t->hooks.events(t->hooks.arg, &t->events.lines);
+        event_recorder_take(t->recorder, &t->events.lines);
     if (keeper_is_done(t->keeper))
         loop_stop(t->loop);
-    mono_ms due = keeper_deadline(t->keeper);
-    if (due.ms == INT64_MAX)
-        loop_timer_stop(t->loop, &t->step_timer);
-    else
-        loop_timer_at(t->loop, &t->step_timer, due);
-    arm_turn(t);
+    alert_thread_arm(t, &t->step_timer, keeper_deadline(t->keeper));
+    if (t->mesh)
+        arm_turn(t);
 }
 
 /* ---- mail ---- */
@@ -365,7 +354,7 @@ static void configure(struct alert_thread *t, struct alert_mail *m)
     t->applying = m;
     t->config_hash = (uint64_t)generation_of(m->config->receivers)->config->hash;
     alert_rounds_soon(t);
-    if (t->hooks.events && !t->begun) /* not before: it would find no outputs */
+    if (t->recorder && !t->begun) /* not before: it would find no outputs */
         events_startup(&t->events, clock_agreed(), STR(VERSION_OF_ALERTMANAGER), STR("(tocsin)"));
     t->begun = true;
     feed(t, &(struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = m->config });
@@ -406,7 +395,7 @@ static void tell_events(void *arg, struct str to, struct str key, struct str byt
 {
     struct alert_thread *t = arg;
     if (to.n)
-        t->hooks.send(t->hooks.arg, to, key, bytes);
+        mesh_thread_send(t->mesh, to, key, bytes);
     else
         broadcast(t, key, bytes, false);
 }
@@ -488,19 +477,16 @@ void alert_thread_result(struct alert_thread *t, struct notify_result *r)
     struct alert_mail *m = mail_new(MAIL_RESULT);
     m->result = *r;
     m->result.data = NULL;
-    if (r->error.n == 0 && r->data_count == 0) { /* thousands may wait, and mostly there is nothing to tell */
-        m->result.error = STR_EMPTY;
-        mail_bundle_add(&t->results, &m->mail);
-        return;
+    m->result.error = r->error.n ? arena_str(&m->arena, r->error) : STR_EMPTY; /* thousands may wait, mostly with nothing to tell */
+    if (r->data_count) {
+        struct receiver_value *data = arena_alloc_array(&m->arena, r->data_count, sizeof *data);
+        for (size_t i = 0; i < r->data_count; i++) {
+            data[i] = r->data[i];
+            data[i].key = arena_str(&m->arena, data[i].key);
+            data[i].s = arena_str(&m->arena, data[i].s);
+        }
+        m->result.data = data;
     }
-    m->result.error = arena_str(&m->arena, r->error);
-    struct receiver_value *data = arena_alloc_array(&m->arena, r->data_count, sizeof *data);
-    for (size_t i = 0; i < r->data_count; i++) {
-        data[i] = r->data[i];
-        data[i].key = arena_str(&m->arena, data[i].key);
-        data[i].s = arena_str(&m->arena, data[i].s);
-    }
-    m->result.data = data;
     mail_bundle_add(&t->results, &m->mail);
 }
 
@@ -540,7 +526,7 @@ static bool can_merge(const struct replica *r, struct str bytes)
 
 void alert_thread_deliver(struct alert_thread *t, struct str key, struct str bytes)
 {
-    if (!can_merge(alert_thread_replica(t, key), bytes)) /* on the sender's thread: it is not this one's time */
+    if (!can_merge(keeper_replica(t->keeper, key), bytes)) /* on the sender's thread: it is not this one's time */
         return;
     struct alert_mail *m = mail_new(MAIL_DELIVER);
     m->key = arena_str(&m->arena, key);
@@ -572,39 +558,6 @@ void alert_thread_configure(struct alert_thread *t, const struct dispatch_config
     (void)post(t, m);
 }
 
-const struct replica *alert_thread_replica(const struct alert_thread *t, struct str key)
-{
-    return keeper_replica(t->keeper, key);
-}
-
-struct alert_store *alert_thread_alerts(struct alert_thread *t)
-{
-    return keeper_alerts(t->keeper);
-}
-
-struct loop *alert_thread_loop(struct alert_thread *t)
-{
-    return t->loop;
-}
-
-void alert_thread_merge_alerts(struct alert_thread *t, struct dispatch_alert *alerts, size_t n)
-{
-    keeper_merge_alerts(t->keeper, alert_thread_now(t), alerts, n);
-    alert_thread_perform(t);
-}
-
-void alert_thread_hear_voices(struct alert_thread *t, const struct alert_record *record)
-{
-    keeper_hear_voices(t->keeper, alert_thread_now(t), record);
-    alert_thread_perform(t);
-}
-
-void alert_thread_silence_source(struct alert_thread *t, uint64_t source)
-{
-    keeper_silence_source(t->keeper, alert_thread_now(t), source);
-    alert_thread_perform(t);
-}
-
 static void probe(struct alert_thread *t, void *arg)
 {
     (void)arg;
@@ -625,45 +578,45 @@ bool alert_thread_is_ready(struct alert_thread *t, struct buf *why)
 
 static struct keeper *make_keeper(struct alert_thread *t)
 {
-    const struct alert_thread_options *o = &t->o;
-    const struct options *flags = o->options;
+    const struct options *flags = t->process->options;
+    const struct features *f = &t->process->features;
     const int64_t ms = 1000000;
     struct keeper_options k = {
-        .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit, .names_in_metrics = o->alert_names_in_metrics },
+        .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit, .names_in_metrics = feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS) },
         .silences = { .retention_ms = flags->data_retention_ns / ms, .silences_max = flags->silences_max,
-                      .size_bytes_max = flags->silences_max_size_bytes, .mode = o->mode },
+                      .size_bytes_max = flags->silences_max_size_bytes, .mode = features_matcher_mode(f) },
         .retention_ms = flags->data_retention_ns / ms,
         .dispatch = { .start_delay_ms = flags->dispatch_start_delay_ns / ms,
-                      .peer_timeout_ms = o->clustered ? flags->cluster_peer_timeout_ns / ms : 0,
-                      .receiver_names_in_metrics = o->receiver_names_in_metrics,
-                      .group_keys_in_metrics = o->group_keys_in_metrics,
-                      .events = t->hooks.events ? &t->events : NULL },
+                      .peer_timeout_ms = t->mesh ? flags->cluster_peer_timeout_ns / ms : 0,
+                      .receiver_names_in_metrics = feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS),
+                      .group_keys_in_metrics = feature_on(f, FEATURE_GROUP_KEY_IN_METRICS),
+                      .events = t->recorder ? &t->events : NULL },
         .maintenance_ms = flags->data_maintenance_interval_ns / ms, .alerts_gc_ms = flags->alerts_gc_interval_ns / ms,
-        .clustered = o->clustered,
+        .clustered = t->mesh != NULL,
     };
-    rng_seed(&k.dispatch.rng, o->seed);
-    rng_seed(&k.rng, o->seed ^ UINT64_C(0x9e3779b97f4a7c15));
+    rng_seed(&k.dispatch.rng, t->process->seed);
+    rng_seed(&k.rng, t->process->seed ^ UINT64_C(0x9e3779b97f4a7c15));
     return keeper_new(&k, clock_mono());
 }
 
 static void register_metrics(struct alert_thread *t)
 {
-    struct metric_registry *r = t->o.registry;
-    const struct alert_thread_options *o = &t->o;
+    struct metric_registry *r = t->process->registry;
+    const struct features *f = &t->process->features;
     struct alert_store *alerts = keeper_alerts(t->keeper);
     struct dispatch *d = keeper_dispatch(t->keeper);
-    if (o->alert_names_in_metrics)
+    if (feature_on(f, FEATURE_ALERT_NAMES_IN_METRICS))
         metric_registry_add(r, alert_metrics_named, alert_metrics_named_count, alert_store_stats(alerts), NULL, NULL);
     else
         metric_registry_add(r, alert_metrics, alert_metrics_count, alert_store_stats(alerts), NULL, NULL);
     metric_registry_add(r, silence_metrics, silence_metrics_count, silence_store_stats(keeper_silences(t->keeper)), NULL, NULL);
     metric_registry_add(r, nflog_metrics, nflog_metrics_count, nflog_stats(keeper_nflog(t->keeper)), NULL, NULL);
     metric_registry_add(r, inhibit_metrics, inhibit_metrics_count, dispatch_inhibit_stats(d), NULL, NULL);
-    if (o->group_keys_in_metrics)
+    if (feature_on(f, FEATURE_GROUP_KEY_IN_METRICS))
         metric_registry_add(r, dispatch_metrics_keyed, dispatch_metrics_keyed_count, dispatch_stats(d), NULL, NULL);
     else
         metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(d), NULL, NULL);
-    if (o->receiver_names_in_metrics)
+    if (feature_on(f, FEATURE_RECEIVER_NAME_IN_METRICS))
         metric_registry_add(r, notify_metrics_named, notify_metrics_named_count, dispatch_notify_stats(d), NULL, NULL);
     else
         metric_registry_add(r, notify_metrics, notify_metrics_count, dispatch_notify_stats(d), NULL, NULL);
@@ -674,7 +627,7 @@ static void run(void *arg)
 {
     struct alert_thread *t = arg;
     alert_thread_perform(t); /* what was found at start is told */
-    if (!t->o.clustered) {
+    if (!t->mesh) {
         const struct claim_member self = { .name = STR("self"), .claims = true };
         const struct claim_members alone = { &self, 1, 0 };
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &alone, .settled = true });
@@ -685,67 +638,56 @@ static void run(void *arg)
     disk_thread_stop(t->disk);
     keeper_end(t->keeper);
     alert_thread_perform(t);
-    if (t->hooks.events) {
+    if (t->recorder) {
         events_shutdown(&t->events, clock_agreed());
-        t->hooks.events(t->hooks.arg, &t->events.lines);
+        event_recorder_take(t->recorder, &t->events.lines);
     }
     dispatch_set_history(keeper_dispatch(t->keeper), NULL);
     history_log_stop(t->history);
     t->history = NULL;
-    reader_thread_stop(t->reader);
+    loop_thread_stop(&t->reader);
 }
 
-/* Who has the folder, for those who come second. */
-static struct str owner_text(struct arena *a)
+static bool start(struct alert_thread *t, struct err *err)
 {
-    char host[256] = "";
-    if (gethostname(host, sizeof host - 1) != 0)
-        host[0] = 0;
-    return arena_printf(a, "process %ld on %s\n", (long)getpid(), host[0] ? host : "this host");
+    const struct process *p = t->process;
+    struct buf owner = { 0 }; /* who has the folder, for those who come second */
+    buf_printf(&owner, "process %ld on %.*s\n", (long)getpid(), STR_ARG(p->hostname.n ? p->hostname : STR("this host")));
+    bool ok = keeper_open(t->keeper, p->fs, p->options->storage_path, buf_view(&owner), alert_thread_now(t), err) &&
+              (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL &&
+              (t->history = history_log_start(t->loop, p->fs, p->options->storage_path, p->options->history_retention_ms, err)) != NULL;
+    buf_deinit(&owner);
+    if (!ok)
+        return false;
+    register_metrics(t);
+    dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
+    if (t->mesh)
+        history_log_on_news(t->history, tell_events, t);
+    return loop_thread_start(&t->reader, "reader", loop_new("reader", NULL), err) && thread_start(&t->thread, "alert", run, t, err);
 }
 
-static bool open_folder(struct alert_thread *t, struct err *err)
-{
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = keeper_open(t->keeper, t->o.fs, t->o.options->storage_path, owner_text(&a), alert_thread_now(t), err);
-    arena_deinit(&a);
-    return ok;
-}
-
-struct alert_thread *alert_thread_start(const struct alert_thread_options *options, const struct alert_thread_hooks *hooks,
-                                        struct err *err)
+struct alert_thread *alert_thread_start(const struct process *p, struct send_thread *send, struct mesh_thread *mesh,
+                                        struct event_recorder *recorder, struct err *err)
 {
     struct alert_thread *t = MEM_NEW(struct alert_thread);
-    t->o = *options;
-    t->hooks = *hooks;
-    t->events.instance = options->hostname;
-    t->claims = (struct claim_outbox){ .send = hooks->claim, .arg = hooks->arg };
+    *t = (struct alert_thread){ .process = p, .send = send, .mesh = mesh, .recorder = recorder, .leads = true };
+    t->events.instance = p->hostname;
+    t->claims = (struct claim_outbox){ .send = mesh_thread_claim, .arg = mesh };
     lock_init(&t->lock);
     t->keeper = make_keeper(t);
-    t->cards = node_cards_new(options->options->cluster_reconnect_timeout_ns / 1000000);
-    t->leads = true;
-    t->loop = loop_new("alert", options->loop_metrics);
-    t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, options->mailbox_metrics, deliver, t);
+    t->cards = node_cards_new(p->options->cluster_reconnect_timeout_ns / 1000000);
+    t->loop = loop_new("alert", p->loop_metrics);
+    t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, p->mailbox_metrics, deliver, t);
     t->turn = (struct loop_call){ .run = end_turn, .arg = t };
     t->step_timer = (struct loop_timer){ .fire = step_tick, .arg = t };
     t->turn_timer = (struct loop_timer){ .fire = turn_tick, .arg = t };
     t->claims_timer = (struct loop_timer){ .fire = claims_tick, .arg = t };
     t->stop_timer = (struct loop_timer){ .fire = stop_late, .arg = t };
-    if (open_folder(t, err) && (t->disk = disk_thread_start(t->loop, disk_done, t, err)) != NULL) {
-        t->history = history_log_start(t->loop, t->o.fs, t->o.options->storage_path, t->o.options->history_retention_ms, err);
-        register_metrics(t);
-        if (t->history)
-            dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
-        if (t->history && hooks->broadcast)
-            history_log_on_news(t->history, tell_events, t);
-        if (t->history && (t->reader = reader_thread_start(err)) != NULL && thread_start(&t->thread, "alert", run, t, err))
-            return t;
-        reader_thread_stop(t->reader);
-        history_log_stop(t->history);
-        disk_thread_stop(t->disk);
-    }
-    mailbox_close(t->inbox);
+    if (start(t, err))
+        return t;
+    loop_thread_stop(&t->reader);
+    history_log_stop(t->history);
+    disk_thread_stop(t->disk);
     alert_thread_free(t);
     return NULL;
 }
@@ -767,6 +709,7 @@ void alert_thread_free(struct alert_thread *t)
         return;
     mailbox_free(t->inbox);
     loop_free(t->loop);
+    loop_free(t->reader.loop);
     keeper_free(t->keeper);
     claim_outbox_deinit(&t->claims);
     mem_free(t->groups_waiting);

@@ -1,4 +1,4 @@
-/* What the two files of the alert thread share: alert_thread.c is the thread, alert_asks.c answers the API.
+/* What the files of the alert thread share: alert_thread.c is the thread, alert_asks.c answers the API, mesh_thread.c has a side there.
  *
  * Thread: the alert thread. */
 #ifndef TOCSIN_ALERTMANAGER_ALERT_THREAD_INT_H
@@ -9,16 +9,18 @@
 #include "alertmanager/disk_thread.h"
 #include "alertmanager/history_log.h"
 #include "alertmanager/node_cards.h"
-#include "alertmanager/reader_thread.h"
 #include "base/lock.h"
 #include "io/loop.h"
 #include "io/mailbox.h"
 #include "io/thread.h"
 #include "keeper/keeper.h"
+#include "process/loop_thread.h"
 
 struct alert_thread {
-    struct alert_thread_options o;
-    struct alert_thread_hooks hooks;
+    const struct process *process;
+    struct send_thread *send;
+    struct mesh_thread *mesh;        /* NULL: no cluster */
+    struct event_recorder *recorder; /* NULL: none */
     struct loop *loop;
     struct thread thread;
     struct mailbox *inbox;
@@ -29,13 +31,13 @@ struct alert_thread {
     struct loop_call turn;
     bool turn_due;
     struct loop_timer step_timer, turn_timer, claims_timer, stop_timer;
-    void (*on_turn)(void *arg);
-    void *on_turn_arg;
-    mono_ms turn_told; /* when on_turn was called last */
+    mono_ms turn_told; /* when the mesh was last told that a turn comes */
     bool has_upstream; /* members that know nothing of claims, and send and hear the log by chance */
     mono_ms logged_at, show_at; /* the last notification of ours; when they are shown it, before their turn comes. 0: not */
     uint64_t pauses;   /* that the dispatcher knows of */
-    struct reader_thread *reader;
+    /* Where answers are worked on that take long: sums over all alerts, walks through the history. However many pages are open, no
+     * notification waits for them. */
+    struct loop_thread reader;
     struct history_log *history;
     struct event_lines events;
     bool begun; /* a configuration has come */
@@ -58,6 +60,8 @@ struct alert_thread {
 struct keeper_now alert_thread_now(struct alert_thread *t);
 /* Performs what the keeper has decided, and has the turn ended. */
 void alert_thread_perform(struct alert_thread *t);
+void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer, mono_ms due); /* or stops it, if that is never */
+void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out);
 
 /* Rounds (alert_rounds.c): every 15 s the other replicas hear how this one is, and acknowledgements are looked after. */
 void alert_rounds_begin(struct alert_thread *t);

@@ -2,13 +2,13 @@
 #include "alertmanager/disk_thread.h"
 
 #include "base/mem.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 
 #define JOBS_MAX 1024
 
 struct disk_thread {
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct mailbox *inbox, *outbox;
     void (*done)(void *arg, struct keeper_job *job);
     void *arg;
@@ -31,12 +31,6 @@ static void answered(void *arg, struct mail *m)
     d->done(d->arg, container_of(m, struct disk_mail, mail)->job);
 }
 
-static void main_loop(void *arg)
-{
-    struct disk_thread *d = arg;
-    loop_run(d->loop);
-}
-
 struct disk_thread *disk_thread_start(struct loop *owner, void (*done)(void *arg, struct keeper_job *job), void *arg,
                                       struct err *err)
 {
@@ -46,14 +40,9 @@ struct disk_thread *disk_thread_start(struct loop *owner, void (*done)(void *arg
     d->arg = arg;
     d->inbox = mailbox_new(d->loop, "disk", JOBS_MAX, NULL, perform, d);
     d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, NULL, answered, d);
-    if (thread_start(&d->thread, "disk", main_loop, d, err))
+    if (loop_thread_start(&d->thread, "disk", d->loop, err))
         return d;
-    mailbox_close(d->inbox);
-    mailbox_close(d->outbox);
-    mailbox_free(d->inbox);
-    mailbox_free(d->outbox);
-    loop_free(d->loop);
-    mem_free(d);
+    disk_thread_stop(d);
     return NULL;
 }
 
@@ -75,9 +64,7 @@ void disk_thread_stop(struct disk_thread *d)
 {
     if (!d)
         return;
-    struct loop_call stop = { .run = end_loop, .arg = d };
-    loop_post(d->loop, &stop);
-    thread_join(&d->thread);
+    loop_thread_stop_by(&d->thread, end_loop, d);
     mailbox_close(d->outbox); /* delivers the last answers, on the owner's thread: ours */
     mailbox_free(d->outbox);
     mailbox_free(d->inbox);

@@ -8,8 +8,8 @@
 #include "io/http_client.h"
 #include "io/kafka_producer.h"
 #include "io/mailbox.h"
-#include "io/thread.h"
 #include "notify/events.h"
+#include "process/loop_thread.h"
 
 #include <stdio.h>
 
@@ -56,11 +56,10 @@ struct event_recorder {
     struct fs *fs;
     struct str instance; /* this host's name */
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct mailbox *inbox;
     struct http_client *http;
     struct output *outputs;
-    struct loop_call stop;
     struct loop_timer drained;
     bool stopping;
     struct recorder_stats stats;
@@ -260,11 +259,6 @@ static bool append(struct event_recorder *r, struct str path, struct str text, s
     return ok;
 }
 
-static bool print(struct str text)
-{
-    return fwrite(text.p, 1, text.n, stdout) == text.n && fflush(stdout) == 0;
-}
-
 /* ---- lines ---- */
 
 static void count(struct output *o, enum event_type type, size_t bytes, bool ok)
@@ -291,7 +285,7 @@ static void write_lines(struct output *o, struct str lines)
     if (o->file)
         ok = append(r, o->file->path, buf_view(&text), &err);
     else if (!one_by_one)
-        ok = print(buf_view(&text)) || err_set(&err, ERR_IO, "standard output does not take it");
+        ok = (fwrite(buf_view(&text).p, 1, text.n, stdout) == text.n && fflush(stdout) == 0) || err_set(&err, ERR_IO, "standard output does not take it");
     if (!ok)
         log_error("Failed to write event", LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name), LOG_ERR(&err));
     while (events_take(&lines, &type, &json)) {
@@ -382,6 +376,13 @@ static void configure(struct event_recorder *r, const struct config *c)
 
 /* ---- mail ---- */
 
+static void letter_free(struct letter *letter)
+{
+    config_release(letter->config);
+    buf_deinit(&letter->lines);
+    mem_free(letter);
+}
+
 static void deliver(void *arg, struct mail *m)
 {
     struct event_recorder *r = arg;
@@ -392,19 +393,15 @@ static void deliver(void *arg, struct mail *m)
         if (!o->closed)
             write_lines(o, buf_view(&letter->lines));
     gauge_set(&r->stats.queue_length, (double)mailbox_count(r->inbox));
-    config_release(letter->config);
-    buf_deinit(&letter->lines);
-    mem_free(letter);
+    letter_free(letter);
 }
 
 void event_recorder_configure(struct event_recorder *r, const struct config *c)
 {
     struct letter *letter = MEM_NEW(struct letter);
     letter->config = config_retain(c);
-    if (mailbox_post_answer(r->inbox, &letter->mail))
-        return;
-    config_release(letter->config);
-    mem_free(letter);
+    if (!mailbox_post_answer(r->inbox, &letter->mail))
+        letter_free(letter);
 }
 
 void event_recorder_take(struct event_recorder *r, struct buf *lines)
@@ -420,16 +417,10 @@ void event_recorder_take(struct event_recorder *r, struct buf *lines)
         struct str name = event_type_name(type);
         counter_add_shared(metric_vec_counter(r->stats.dropped, &name), 1);
     }
-    buf_deinit(&letter->lines);
-    mem_free(letter);
+    letter_free(letter);
 }
 
 /* ---- life ---- */
-
-static void run(void *arg)
-{
-    loop_run(((struct event_recorder *)arg)->loop);
-}
 
 static void drained(void *arg)
 {
@@ -462,9 +453,29 @@ static void drop_posts(struct event_recorder *r, struct output *o)
     }
 }
 
-static void free_all(struct event_recorder *r)
+struct event_recorder *event_recorder_start(const struct process *p, struct err *err)
 {
-    r->stopping = true;
+    struct event_recorder *r = MEM_NEW(struct event_recorder);
+    r->fs = p->fs;
+    r->instance = p->hostname;
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &r->stats);
+    r->drained = (struct loop_timer){ .fire = drained, .arg = r };
+    r->loop = loop_new("events", NULL);
+    r->inbox = mailbox_new(r->loop, "events", LETTERS_MAX, NULL, deliver, r);
+    r->http = http_client_new(r->loop, &(struct http_client_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
+    if (loop_thread_start(&r->thread, "events", r->loop, err)) {
+        metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
+        return r;
+    }
+    event_recorder_stop(r);
+    return NULL;
+}
+
+void event_recorder_stop(struct event_recorder *r)
+{
+    if (!r)
+        return;
+    loop_thread_stop_by(&r->thread, begin_stop, r);
     for (struct output *o = r->outputs; o; o = o->next)
         drop_posts(r, o);
     close_if_done(r);
@@ -474,33 +485,4 @@ static void free_all(struct event_recorder *r)
     loop_free(r->loop);
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &r->stats);
     mem_free(r);
-}
-
-struct event_recorder *event_recorder_start(struct fs *fs, struct str instance, struct metric_registry *registry, struct err *err)
-{
-    struct event_recorder *r = MEM_NEW(struct event_recorder);
-    r->fs = fs;
-    r->instance = instance;
-    metric_stats_init(metrics, ARRAY_LEN(metrics), &r->stats);
-    r->drained = (struct loop_timer){ .fire = drained, .arg = r };
-    r->loop = loop_new("events", NULL);
-    r->inbox = mailbox_new(r->loop, "events", LETTERS_MAX, NULL, deliver, r);
-    r->http = http_client_new(r->loop, &(struct http_client_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
-    if (thread_start(&r->thread, "events", run, r, err)) {
-        metric_registry_add(registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
-        return r;
-    }
-    mailbox_close(r->inbox);
-    free_all(r);
-    return NULL;
-}
-
-void event_recorder_stop(struct event_recorder *r)
-{
-    if (!r)
-        return;
-    r->stop = (struct loop_call){ .run = begin_stop, .arg = r };
-    loop_post(r->loop, &r->stop);
-    thread_join(&r->thread);
-    free_all(r);
 }

@@ -11,13 +11,12 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/fs.h"
 #include "base/metric.h"
 #include "config/config.h"
+#include "process/process.h"
 
 struct event_recorder;
-/* `instance`: this host's name, the key of messages to Kafka; borrowed. */
-MUST_CHECK struct event_recorder *event_recorder_start(struct fs *fs, struct str instance, struct metric_registry *registry, struct err *err);
+MUST_CHECK struct event_recorder *event_recorder_start(const struct process *p, struct err *err);
 /* What is queued is still sent, for a few seconds. Joins. NULL is fine. */
 void event_recorder_stop(struct event_recorder *r);
 /* The outputs from now on; takes a reference of its own. */

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/version.h"
 #include "config/template_files.h"
 #include "io/env.h"
 #include "io/fs_posix.h"
@@ -16,10 +17,8 @@
 static void destroy(void *context)
 {
     struct generation *g = context;
-    if (g->routes)
-        route_tree_release(g->routes);
-    if (g->templates)
-        template_set_release(g->templates);
+    route_tree_release(g->routes);
+    template_set_release(g->templates);
     config_release(g->config);
     arena_deinit(&g->arena);
     mem_free(g);
@@ -135,7 +134,7 @@ struct generation *generation_new(struct config *config, const struct generation
         build_receivers(g, options->external_url);
         build_rules(g);
         g->env = (struct receiver_env){ .templates = g->templates, .hostname = arena_str(&g->arena, options->hostname),
-                                        .user_agent = arena_str(&g->arena, options->user_agent),
+                                        .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
                                         .read_file = read_secret, .environment = env_get, .zone = zones_hook };
         ok = build_routes(g, err) && load_receivers(g, err);
     }

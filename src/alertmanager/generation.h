@@ -24,9 +24,8 @@ struct generation {
 };
 
 struct generation_options {
-    struct str external_url, hostname, user_agent;
+    struct str external_url, hostname;
     struct fs *fs;
-    int64_t retention_ms; /* for the warnings about repeat_interval */
 };
 
 /* Takes the reference of config over, also when it fails. The caller holds one reference: generation_release(). */

@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "io/clock_io.h"
 #include "io/mailbox.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 #include "wire/varint.h"
 
 #define FILE_BYTES_MAX (HISTORY_BYTES_MAX / 2)
@@ -22,13 +22,12 @@ struct history_log {
     struct loop *owner, *loop; /* the alert thread's; the writer's */
     struct loop_timer timer;
     struct mailbox *inbox;
-    struct thread thread;
-    struct loop_call stop;
+    struct loop_thread thread;
     struct arena arena;
     struct buf early_asks; /* each behind its length */
     struct buf receiver, list; /* of the event in the making */
     struct str_list members; /* names that were there last, in memory of their own */
-    struct buf names;
+    struct arena names;
     struct str self; /* one of them; empty: there is no cluster */
     struct buf shared; /* for the other replicas */
     history_tell_fn *tell;
@@ -73,11 +72,6 @@ static void write_letter(void *arg, struct mail *m)
     l->failing = !ok;
     buf_deinit(&letter->bytes);
     mem_free(letter);
-}
-
-static void run(void *arg)
-{
-    loop_run(((struct history_log *)arg)->loop);
 }
 
 /* Returns how many bytes of the file are good. */
@@ -311,25 +305,22 @@ void history_log_members(struct history_log *l, wall_ms now, const struct claim_
 {
     if (l->retention_ms == 0)
         return;
-    struct str *names = mem_alloc_array(members->n, sizeof *names), *came = mem_alloc_array(members->n, sizeof *came);
+    struct arena texts;
+    arena_init(&texts, ARENA_NO_LIMIT);
+    struct str *names = arena_alloc_array(&texts, members->n, sizeof *names), *came = mem_alloc_array(members->n, sizeof *came);
     size_t came_count = 0, before = 0, after = 0;
-    struct buf texts = { 0 };
     for (size_t i = 0; i < members->n; i++) {
-        names[i] = members->v[i].name;
+        names[i] = arena_str(&texts, members->v[i].name);
         bool is_new = !has_next(l->members.v, l->members.n, &before, names[i]);
         if (l->members.n && is_new)
             history_add(l->history, &(struct history_event){ .kind = HISTORY_JOINED, .at = now, .text = names[i] });
         if (i != members->self && members->v[i].claims && is_new)
             came[came_count++] = names[i];
-        buf_str(&texts, names[i]);
     }
     for (size_t i = 0; i < l->members.n; i++)
         if (!has_next(names, members->n, &after, l->members.v[i]))
             history_add(l->history, &(struct history_event){ .kind = HISTORY_LEFT, .at = now, .text = l->members.v[i] });
-    for (size_t i = 0, at = 0; i < members->n; at += names[i].n, i++)
-        names[i] = str_of(texts.p + at, names[i].n);
-    mem_free((void *)(uintptr_t)l->members.v);
-    buf_deinit(&l->names);
+    arena_deinit(&l->names);
     l->members = (struct str_list){ names, members->n };
     l->names = texts;
     l->self = members->n ? names[members->self] : STR_EMPTY;
@@ -355,25 +346,6 @@ static void stop_loop(void *arg)
     loop_stop(l->loop);
 }
 
-static void free_all(struct history_log *l)
-{
-    mailbox_free(l->inbox);
-    loop_free(l->loop);
-    if (l->file)
-        l->fs->close(l->fs, l->file);
-    history_free(l->history);
-    arena_deinit(&l->arena);
-    mem_free((void *)(uintptr_t)l->members.v);
-    buf_deinit(&l->names);
-    buf_deinit(&l->shared);
-    buf_deinit(&l->receiver);
-    buf_deinit(&l->list);
-    buf_deinit(&l->early_asks);
-    buf_deinit(&l->path);
-    buf_deinit(&l->old_path);
-    mem_free(l);
-}
-
 struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir, int64_t retention_ms, struct err *err)
 {
     struct history_log *l = MEM_NEW(struct history_log);
@@ -391,10 +363,9 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct 
     }
     l->loop = loop_new("history", NULL);
     l->inbox = mailbox_new(l->loop, "history", LETTERS_MAX, NULL, write_letter, l);
-    if (thread_start(&l->thread, "history", run, l, err))
+    if (loop_thread_start(&l->thread, "history", l->loop, err))
         return l;
-    mailbox_close(l->inbox);
-    free_all(l);
+    history_log_stop(l);
     return NULL;
 }
 
@@ -404,8 +375,19 @@ void history_log_stop(struct history_log *l)
         return;
     loop_timer_stop(l->owner, &l->timer);
     post_news(l);
-    l->stop = (struct loop_call){ .run = stop_loop, .arg = l };
-    loop_post(l->loop, &l->stop);
-    thread_join(&l->thread);
-    free_all(l);
+    loop_thread_stop_by(&l->thread, stop_loop, l);
+    mailbox_free(l->inbox);
+    loop_free(l->loop);
+    if (l->file)
+        l->fs->close(l->fs, l->file);
+    history_free(l->history);
+    arena_deinit(&l->arena);
+    arena_deinit(&l->names);
+    buf_deinit(&l->shared);
+    buf_deinit(&l->receiver);
+    buf_deinit(&l->list);
+    buf_deinit(&l->early_asks);
+    buf_deinit(&l->path);
+    buf_deinit(&l->old_path);
+    mem_free(l);
 }

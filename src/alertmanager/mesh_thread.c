@@ -8,6 +8,7 @@
 #include "alertmanager/mesh_thread.h"
 
 #include "alert/record.h"
+#include "alertmanager/alert_thread_int.h"
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/map.h"
@@ -15,11 +16,13 @@
 #include "gossip/alert_sync.h"
 #include "gossip/gossip_io.h"
 #include "io/clock_io.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 #include "process/mesh_options.h"
 #include "process/web_access.h"
 #include "wire/pb.h"
 #include "wire/varint.h"
+
+#include <stdlib.h>
 
 #define NEWS_ALERTS_MAX    1000         /* merged in one slice */
 #define STATE_SLICE_BYTES  (64 * 1024)  /* of a state for a peer, a turn */
@@ -28,15 +31,12 @@
 #define ALERTS_HEARD_MS    500 /* an exchange of alerts that differ a little takes a few round trips */
 
 struct mesh_thread {
+    const struct process *process;
     struct mesh_thread_options o;
     struct loop *loop;
-    struct thread thread;
-    struct gossip_io *io;
-    struct mesh_tls tls;
+    struct loop_thread thread;
+    struct mesh mesh;
     struct alert_thread *alerts;
-    struct gossip_stats stats;
-    struct peer_stats peer_stats;
-    struct gossip_io_stats io_stats;
     struct alert_sync_stats sync_stats;
 
     /* mesh side */
@@ -79,7 +79,7 @@ struct request {
 /* Whether alerts and claims are told to others and heard from them. Any thread. */
 static bool shares_alerts(const struct mesh_thread *m)
 {
-    return m->closed || !(m->o.options->cluster_require_secret || web_access_guarded(m->o.web));
+    return m->closed || !(m->process->options->cluster_require_secret || web_access_guarded(m->o.web));
 }
 
 static struct request *request_new(struct mesh_thread *m)
@@ -124,7 +124,7 @@ static void sync_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS]
     struct alert_slot *s;
     bool resolved;
     memset(out, 0, ALERT_SYNC_BUCKETS * sizeof *out);
-    while ((s = alert_store_next(alert_thread_alerts(m->alerts), &cursor)) != NULL)
+    while ((s = alert_store_next(keeper_alerts(m->alerts->keeper), &cursor)) != NULL)
         if (counts(s, now, &resolved))
             out[s->fp >> 56] ^= alert_sync_mix(s->fp, resolved);
 }
@@ -136,7 +136,7 @@ static void sync_list(void *arg, wall_ms now, unsigned bucket, void (*visit)(voi
     uint32_t cursor = 0;
     struct alert_slot *s;
     (void)now;
-    while ((s = alert_store_next(alert_thread_alerts(m->alerts), &cursor)) != NULL)
+    while ((s = alert_store_next(keeper_alerts(m->alerts->keeper), &cursor)) != NULL)
         if (s->fp >> 56 == bucket)
             visit(visit_arg, entry_of(s));
 }
@@ -147,7 +147,7 @@ static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
     struct mesh_thread *m = arg;
     uint32_t cursor = 0;
     struct alert_slot *s;
-    while (max > 0 && (s = alert_store_next(alert_thread_alerts(m->alerts), &cursor)) != NULL) {
+    while (max > 0 && (s = alert_store_next(keeper_alerts(m->alerts->keeper), &cursor)) != NULL) {
         wall_ms ends = wire_time_to_ms(s->ends_at);
         if (ends > now && ends <= before) {
             visit(visit_arg, entry_of(s));
@@ -159,49 +159,48 @@ static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
 static bool sync_lookup(void *arg, uint64_t fp, struct alert_sync_entry *e)
 {
     struct mesh_thread *m = arg;
-    struct alert_slot *s = alert_store_get(alert_thread_alerts(m->alerts), fp);
+    struct alert_slot *s = alert_store_get(keeper_alerts(m->alerts->keeper), fp);
     if (!s || !s->listed)
         return false;
     *e = entry_of(s);
     return true;
 }
 
-static void append_record(struct mesh_thread *m, const struct alert_slot *s, struct buf *out)
+static bool sync_encode(void *arg, uint64_t fp, struct buf *out)
 {
+    struct mesh_thread *m = arg;
+    struct alert_slot *s = alert_store_get(keeper_alerts(m->alerts->keeper), fp);
+    if (!s || !s->listed)
+        return false;
     buf_reset(&m->scratch);
     alert_record_write(&m->scratch, s);
     uvarint_write(out, m->scratch.n);
     buf_str(out, buf_view(&m->scratch));
-}
-
-static bool sync_encode(void *arg, uint64_t fp, struct buf *out)
-{
-    struct mesh_thread *m = arg;
-    struct alert_slot *s = alert_store_get(alert_thread_alerts(m->alerts), fp);
-    if (!s || !s->listed)
-        return false;
-    append_record(m, s, out);
     return true;
 }
 
 static void sync_step(struct mesh_thread *m, const struct alert_sync_event *ev)
 {
-    struct loop *loop = alert_thread_loop(m->alerts);
-    alert_sync_step(m->sync, loop_now(loop), clock_agreed_ms(), ev, &m->sync_out);
+    alert_sync_step(m->sync, loop_now(m->alerts->loop), clock_agreed_ms(), ev, &m->sync_out);
     for (size_t i = 0; i < m->sync_out.count && shares_alerts(m); i++)
-        (void)gossip_io_send(m->io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key, m->sync_out.msgs[i].bytes);
+        (void)gossip_io_send(m->mesh.io, m->sync_out.msgs[i].to, m->sync_out.msgs[i].key, m->sync_out.msgs[i].bytes);
     alert_sync_out_reset(&m->sync_out);
-    mono_ms due = alert_sync_deadline(m->sync);
-    if (due.ms == INT64_MAX)
-        loop_timer_stop(loop, &m->sync_timer);
-    else
-        loop_timer_at(loop, &m->sync_timer, due);
+    alert_thread_arm(m->alerts, &m->sync_timer, alert_sync_deadline(m->sync));
 }
 
 static void sync_tick(void *arg)
 {
     const struct alert_sync_event ev = { .kind = ALERT_SYNC_TIMER };
     sync_step(arg, &ev);
+}
+
+static void merge_alerts(struct alert_thread *t, struct dispatch_alert *slice, size_t *n)
+{
+    if (*n == 0)
+        return;
+    keeper_merge_alerts(t->keeper, alert_thread_now(t), slice, *n);
+    alert_thread_perform(t);
+    *n = 0;
 }
 
 /* Alerts that a peer tells: one slice; what cannot be read ends the message. Returns how many bytes are done. */
@@ -222,14 +221,12 @@ static size_t merge_news(struct mesh_thread *m, struct str bytes)
         } else if (r->kind == ALERT_RECORD_WHOLE) {
             slice[n++] = (struct dispatch_alert){ .spec = &r->alert };
         } else if (r->kind == ALERT_RECORD_VOICES) {
-            if (n) /* they may be of these */
-                alert_thread_merge_alerts(m->alerts, slice, n);
-            n = 0;
-            alert_thread_hear_voices(m->alerts, r);
+            merge_alerts(m->alerts, slice, &n); /* they may be of these */
+            keeper_hear_voices(m->alerts->keeper, alert_thread_now(m->alerts), r);
+            alert_thread_perform(m->alerts);
         }
     }
-    if (n)
-        alert_thread_merge_alerts(m->alerts, slice, n);
+    merge_alerts(m->alerts, slice, &n);
     return failed || records < NEWS_ALERTS_MAX ? bytes.n : bytes.n - rest.n;
 }
 
@@ -254,10 +251,11 @@ static void on_own_message(struct alert_thread *t, void *arg)
 static void on_peer(struct alert_thread *t, void *arg)
 {
     struct request *r = arg;
-    if (!r->up)
-        alert_thread_silence_source(t, alert_source_of_node(buf_view(&r->key)));
-    if (!r->up && r->link)
-        alert_thread_silence_source(t, r->link);
+    const uint64_t sources[] = { alert_source_of_node(buf_view(&r->key)), r->link };
+    for (size_t i = 0; !r->up && i < (r->link ? 2 : 1); i++) {
+        keeper_silence_source(t->keeper, alert_thread_now(t), sources[i]);
+        alert_thread_perform(t);
+    }
     const struct alert_sync_event ev = { .kind = r->up ? ALERT_SYNC_PEER_UP : ALERT_SYNC_PEER_DOWN,
                                          .name = buf_view(&r->key) };
     sync_step(r->m, &ev);
@@ -269,7 +267,7 @@ static void on_need_state(struct alert_thread *t, void *arg)
 {
     static const struct str keys[] = { STR_INIT("sil"), STR_INIT("nfl") };
     struct request *r = arg;
-    const struct replica *from = alert_thread_replica(t, keys[r->part]);
+    const struct replica *from = keeper_replica(t->keeper, keys[r->part]);
     if (!from->encode(from->state, &r->cursor, STATE_SLICE_BYTES, &r->part_data)) {
         size_t begin = pb_begin(&r->bytes, 1);
         pb_write_str(&r->bytes, 1, keys[r->part]);
@@ -284,7 +282,7 @@ static void on_need_state(struct alert_thread *t, void *arg)
         on_alert_side(r, on_need_state);
         return;
     }
-    gossip_io_state_take(r->m->io, r->tag, &r->bytes);
+    gossip_io_state_take(r->m->mesh.io, r->tag, &r->bytes);
     request_free(r);
 }
 
@@ -292,29 +290,27 @@ static void on_need_state(struct alert_thread *t, void *arg)
 
 struct str mesh_thread_name(const struct mesh_thread *m)
 {
-    return gossip_io_name(m->io);
+    return gossip_io_name(m->mesh.io);
 }
 
 void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str record, bool relay)
 {
     if (!gossip_key_is_own(key) || shares_alerts(m))
-        (void)gossip_io_broadcast(m->io, key, record, relay);
+        (void)gossip_io_broadcast(m->mesh.io, key, record, relay);
 }
 
 void mesh_thread_send(struct mesh_thread *m, struct str to, struct str key, struct str bytes)
 {
     if (shares_alerts(m))
-        (void)gossip_io_send(m->io, to, key, bytes);
+        (void)gossip_io_send(m->mesh.io, to, key, bytes);
 }
 
-void mesh_thread_claim(struct mesh_thread *m, struct str to, struct str bytes)
+void mesh_thread_claim(void *mesh_thread, struct str to, struct str bytes)
 {
-    if (!shares_alerts(m))
-        return;
     if (to.n)
-        mesh_thread_send(m, to, STR(CLAIMS_MESH_KEY), bytes);
-    else
-        (void)gossip_io_broadcast(m->io, STR(CLAIMS_MESH_KEY), bytes, false);
+        mesh_thread_send(mesh_thread, to, STR(CLAIMS_MESH_KEY), bytes);
+    else if (shares_alerts(mesh_thread))
+        mesh_thread_broadcast(mesh_thread, STR(CLAIMS_MESH_KEY), bytes, false);
 }
 
 /* ---- the mesh side ---- */
@@ -322,7 +318,7 @@ void mesh_thread_claim(struct mesh_thread *m, struct str to, struct str bytes)
 static uint64_t own_link(const struct mesh_thread *m)
 {
     struct buf b = { 0 };
-    buf_printf(&b, "%.*s/graph?g0.expr=", STR_ARG(m->o.external_url));
+    buf_printf(&b, "%.*s/graph?g0.expr=", STR_ARG(m->process->external_url));
     uint64_t link = alert_source_of_url(buf_view(&b));
     buf_deinit(&b);
     return link;
@@ -366,7 +362,7 @@ static void deliver(void *arg, struct str key, struct str bytes, bool full)
     }
     for (size_t i = 0; i < m->o.other_keys.n; i++) {
         if (str_eq(key, m->o.other_keys.v[i])) {
-            m->o.other(m->o.other_arg, key, bytes);
+            m->o.other(m->o.arg, key, bytes);
             return;
         }
     }
@@ -427,27 +423,14 @@ static void keep_status(struct mesh_thread *m, const struct peer_view *v)
     lock_give(&m->lock);
 }
 
-static void forget_member(struct mesh_thread *m, struct tocsin_member *t)
+static int by_text(const void *a, const void *b)
 {
-    map_remove(&m->tocsin, buf_view(&t->name));
-    buf_deinit(&t->name);
-    mem_free(t);
+    return str_cmp(*(const struct str *)a, *(const struct str *)b);
 }
 
 static bool has_turn(const struct peer_view *v, struct str name)
 {
-    size_t lo = 0, hi = v->turns_count;
-    while (lo < hi) {
-        size_t mid = lo + (hi - lo) / 2;
-        int order = str_cmp(v->turns[mid], name);
-        if (order == 0)
-            return true;
-        if (order < 0)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return false;
+    return v->turns_count && bsearch(&name, v->turns, v->turns_count, sizeof name, by_text);
 }
 
 /* Who is no member and keeps no turn is nobody. True if there was one: a map cannot be changed while it is walked. */
@@ -456,7 +439,9 @@ static bool forget_one(struct mesh_thread *m, const struct peer_view *v)
     struct tocsin_member *t;
     for (size_t cursor = 0; (t = map_next(&m->tocsin, &cursor)) != NULL;) {
         if (!t->here && !has_turn(v, buf_view(&t->name))) {
-            forget_member(m, t);
+            map_remove(&m->tocsin, buf_view(&t->name));
+            buf_deinit(&t->name);
+            mem_free(t);
             return true;
         }
     }
@@ -488,13 +473,12 @@ static void started(void *arg, const struct err *err)
     if (!err || err->code == ERR_NONE)
         return;
     log_error("unable to join gossip mesh", LOG_STR("component", STR("cluster")), LOG_ERR(err));
-    if (m->o.fatal)
-        m->o.fatal(m->o.fatal_arg);
+    m->o.fatal(m->o.arg);
 }
 
 uint64_t mesh_thread_pauses(const struct mesh_thread *m, mono_ms now)
 {
-    return gossip_io_pauses(m->io, now);
+    return gossip_io_pauses(m->mesh.io, now);
 }
 
 static void tell_heard(void *arg)
@@ -528,131 +512,85 @@ static void leave_timed_out(void *arg)
 
 /* ---- start and end ---- */
 
-static void add_events(struct mesh_thread *m, struct gossip_io_options *io)
-{
-    io->loop = m->loop;
-    io->stats = &m->stats;
-    io->peer_stats = &m->peer_stats;
-    io->io_stats = &m->io_stats;
-    io->mailbox_metrics = m->o.mailbox_metrics;
-    io->events = (struct gossip_io_events){ .deliver = deliver, .need_state = need_state, .member = member, .view = view,
-                                            .started = started, .left = left, .compared = compared, .arg = m };
-}
-
-static void register_metrics(struct mesh_thread *m, bool tls)
-{
-    struct metric_registry *r = m->o.registry;
-    metric_registry_add(r, gossip_metrics, gossip_metrics_count, &m->stats, NULL, NULL);
-    metric_registry_add(r, peer_metrics, peer_metrics_count, &m->peer_stats, NULL, NULL);
-    metric_registry_add(r, alert_sync_metrics, alert_sync_metrics_count, &m->sync_stats, NULL, NULL);
-    if (tls)
-        metric_registry_add(r, gossip_io_metrics, gossip_io_metrics_count, &m->io_stats, NULL, NULL);
-}
-
-static void free_mesh(struct mesh_thread *m)
-{
-    if (m->alerts)
-        loop_timer_stop(alert_thread_loop(m->alerts), &m->sync_timer); /* that loop outlives this struct, and runs no more */
-    mesh_tls_stop(&m->tls);
-    gossip_io_free(m->io);
-    loop_free(m->loop);
-    alert_sync_free(m->sync);
-    alert_sync_out_deinit(&m->sync_out);
-    size_t cursor = 0;
-    struct tocsin_member *t;
-    while ((t = map_next(&m->tocsin, &cursor)) != NULL) {
-        buf_deinit(&t->name);
-        mem_free(t);
-    }
-    map_deinit(&m->tocsin);
-    gossip_stats_deinit(&m->stats);
-    arena_deinit(&m->record_arena);
-    arena_deinit(&m->status_arena);
-    buf_deinit(&m->scratch);
-    lock_deinit(&m->lock);
-    mem_free(m);
-}
-
 /* A locked front door with an open one beside it is worth a warning. */
 static void tell_what_is_open(const struct mesh_thread *m)
 {
     LOG_AT(web_access_guarded(m->o.web) ? LOG_WARN : LOG_INFO,
            shares_alerts(m) ? "The cluster has no secret: who reaches its port can read and change alerts, silences and what is notified"
                             : "The cluster has no secret: who reaches its port can read and change silences and what is notified",
-           LOG_STR("component", STR("cluster")), LOG_STR("address", m->o.options->cluster_listen_address),
+           LOG_STR("component", STR("cluster")), LOG_STR("address", m->process->options->cluster_listen_address),
            LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
 }
 
-struct mesh_thread *mesh_thread_start(const struct mesh_thread_options *options, struct err *err)
+static bool open_mesh(struct mesh_thread *m, struct err *err)
+{
+    const struct process *p = m->process;
+    struct gossip_io_options io = gossip_io_options_default();
+    if (!mesh_options_fill(p->options, p->fs, &io, err))
+        return false;
+    m->closed = io.closed;
+    io.plain = !shares_alerts(m);
+    io.loop = m->loop;
+    io.events = (struct gossip_io_events){ .deliver = deliver, .need_state = need_state, .member = member, .view = view,
+                                           .started = started, .left = left, .compared = compared, .arg = m };
+    if (!m->closed)
+        tell_what_is_open(m);
+    if (!mesh_open(&m->mesh, p, &io, err))
+        return false;
+
+    const struct alert_sync_config sync = {
+        .name = mesh_thread_name(m), .seed = p->seed,
+        .store = { .arg = m, .bucket_hashes = sync_hashes, .bucket_list = sync_list, .expiring = sync_expiring,
+                   .lookup = sync_lookup, .encode = sync_encode },
+    };
+    m->sync = alert_sync_new(&sync, &m->sync_stats);
+    metric_registry_add(p->registry, alert_sync_metrics, alert_sync_metrics_count, &m->sync_stats, NULL, NULL);
+    if (io.tls_server)
+        metric_registry_add(p->registry, gossip_io_metrics, gossip_io_metrics_count, &m->mesh.io_stats, NULL, NULL);
+    struct str warning = gossip_io_warning(m->mesh.io);
+    if (warning.n)
+        log_warn("the advertised address may not be reachable by the peers", LOG_STR("component", STR("cluster")),
+                 LOG_STR("warning", warning));
+    return true;
+}
+
+struct mesh_thread *mesh_thread_start(const struct process *p, const struct mesh_thread_options *options, struct err *err)
 {
     struct mesh_thread *m = MEM_NEW(struct mesh_thread);
-    struct gossip_io_options io = gossip_io_options_default();
+    m->process = p;
     m->o = *options;
     lock_init(&m->lock);
     arena_init(&m->status_arena, ARENA_NO_LIMIT);
     arena_init(&m->record_arena, ARENA_NO_LIMIT);
-    gossip_stats_init(&m->stats);
-    m->loop = loop_new("mesh", options->loop_metrics);
+    m->loop = loop_new("mesh", p->loop_metrics);
     m->heard_timer = (struct loop_timer){ .fire = tell_heard, .arg = m };
+    m->sync_timer = (struct loop_timer){ .fire = sync_tick, .arg = m };
     m->status = (struct api_cluster){ .status = STR("settling") };
-    bool ok = mesh_options_fill(options->options, options->fs, &io, err);
-    add_events(m, &io);
-    m->closed = io.closed;
-    io.plain = !shares_alerts(m);
-    if (ok && !m->closed)
-        tell_what_is_open(m);
-    if (ok)
-        m->io = gossip_io_open(&io, err);
-    if (m->io) {
-        const struct alert_sync_config sync = {
-            .name = gossip_io_name(m->io), .seed = options->seed,
-            .store = { .arg = m, .bucket_hashes = sync_hashes, .bucket_list = sync_list, .expiring = sync_expiring,
-                       .lookup = sync_lookup, .encode = sync_encode },
-        };
-        m->sync = alert_sync_new(&sync, &m->sync_stats);
-        register_metrics(m, io.tls_server != NULL);
-        mesh_tls_start(&m->tls, m->o.options, m->o.fs, &io, m->io);
-        struct str warning = gossip_io_warning(m->io);
-        if (warning.n)
-            log_warn("the advertised address may not be reachable by the peers", LOG_STR("component", STR("cluster")),
-                     LOG_STR("warning", warning));
-    }
-    mesh_options_release(&io);
-    if (m->io)
+    if (open_mesh(m, err))
         return m;
-    free_mesh(m);
+    mesh_thread_free(m);
     return NULL;
-}
-
-static void run(void *arg)
-{
-    struct mesh_thread *m = arg;
-    loop_run(m->loop);
 }
 
 /* Somebody waits, so nothing was heard of who goes first: it is dead or slow, or its word was lost. A peer of upstream's kind
  * sends its log at 1,400 bytes each 200 ms, to one member or another. What was sent meanwhile is asked for before it would be
  * sent again. */
-static void before_turn(void *arg)
+void mesh_thread_before_turn(struct mesh_thread *m)
 {
-    struct mesh_thread *m = arg;
-    (void)gossip_io_compare(m->io, 0);
+    (void)gossip_io_compare(m->mesh.io, 0);
 }
 
 void mesh_thread_hear(struct mesh_thread *m, uint64_t id)
 {
     const struct alert_sync_event hurry = { .kind = ALERT_SYNC_HURRY };
-    if (m->sync)
-        sync_step(m, &hurry);
-    (void)gossip_io_compare(m->io, id); /* not taken: the alert thread waits no longer than DISPATCH_HEAR_MS */
+    sync_step(m, &hurry);
+    (void)gossip_io_compare(m->mesh.io, id); /* not taken: the alert thread waits no longer than DISPATCH_HEAR_MS */
 }
 
 static void arm_sync(struct alert_thread *t, void *arg)
 {
-    struct mesh_thread *m = arg;
-    alert_thread_on_turn(t, before_turn, m);
-    m->sync_timer = (struct loop_timer){ .fire = sync_tick, .arg = m };
-    sync_tick(m);
+    (void)t;
+    sync_tick(arg);
 }
 
 bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *alerts, struct err *err)
@@ -660,8 +598,8 @@ bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *alerts, struct
     m->alerts = alerts;
     bool asked = alert_thread_call(alerts, arm_sync, m);
     ASSERT(asked); /* it was started a moment ago */
-    gossip_io_start(m->io);
-    return thread_start(&m->thread, "mesh", run, m, err);
+    gossip_io_start(m->mesh.io);
+    return loop_thread_start(&m->thread, "mesh", m->loop, err);
 }
 
 void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_cluster *out)
@@ -679,12 +617,12 @@ void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_clust
 void mesh_thread_reload(struct mesh_thread *m)
 {
     struct err err = { 0 };
-    if (m->o.options->cluster_secret_key_file.n == 0)
+    if (m->process->options->cluster_secret_key_file.n == 0)
         return;
-    struct gossip_keyring *k = mesh_options_keys(m->o.options, m->o.fs, &err);
+    struct gossip_keyring *k = mesh_options_keys(m->process->options, m->process->fs, &err);
     if (!k)
         log_error("The cluster's key file is bad; the keys in use stay", LOG_ERR(&err));
-    else if (!gossip_io_set_keyring(m->io, k))
+    else if (!gossip_io_set_keyring(m->mesh.io, k))
         gossip_keyring_free(k);
 }
 
@@ -693,21 +631,35 @@ static void begin_leave(void *arg)
     struct mesh_thread *m = arg;
     m->leave_timer = (struct loop_timer){ .fire = leave_timed_out, .arg = m };
     loop_timer_in(m->loop, &m->leave_timer, LEAVE_MS);
-    if (!gossip_io_leave(m->io))
+    if (!gossip_io_leave(m->mesh.io))
         loop_stop(m->loop);
 }
 
 void mesh_thread_leave(struct mesh_thread *m)
 {
-    if (!m || !m->thread.started)
-        return;
-    struct loop_call leave = { .run = begin_leave, .arg = m };
-    loop_post(m->loop, &leave);
-    thread_join(&m->thread);
+    if (m)
+        loop_thread_stop_by(&m->thread, begin_leave, m);
 }
 
 void mesh_thread_free(struct mesh_thread *m)
 {
-    if (m)
-        free_mesh(m);
+    struct tocsin_member *t;
+    if (!m)
+        return;
+    if (m->alerts)
+        loop_timer_stop(m->alerts->loop, &m->sync_timer); /* that loop outlives this struct, and runs no more */
+    mesh_close(&m->mesh);
+    loop_free(m->loop);
+    alert_sync_free(m->sync);
+    alert_sync_out_deinit(&m->sync_out);
+    for (size_t cursor = 0; (t = map_next(&m->tocsin, &cursor)) != NULL;) {
+        buf_deinit(&t->name);
+        mem_free(t);
+    }
+    map_deinit(&m->tocsin);
+    arena_deinit(&m->record_arena);
+    arena_deinit(&m->status_arena);
+    buf_deinit(&m->scratch);
+    lock_deinit(&m->lock);
+    mem_free(m);
 }

@@ -10,39 +10,29 @@
 
 #include "alertmanager/alert_thread.h"
 #include "api/backend.h"
-#include "base/metric.h"
-#include "io/loop.h"
-#include "io/mailbox.h"
-#include "process/options.h"
+#include "process/process.h"
 
 struct mesh_thread;
 struct web_access;
 struct mesh_thread_options {
-    const struct options *options;
-    struct fs *fs;
-    uint64_t seed;
-    struct str external_url; /* by which peers know the alerts that this node's rules send by HTTP */
-    struct metric_registry *registry;
-    struct loop_metrics *loop_metrics;
-    struct mailbox_metrics *mailbox_metrics;
     const struct web_access *web; /* who may read alerts there may not be passed by here */
     void (*fatal)(void *arg); /* joining cannot succeed: the process should end. On the mesh thread */
-    void *fatal_arg;
     struct str_list other_keys; /* of another part of the process, which broadcasts them. What peers tell comes on the mesh thread */
     void (*other)(void *arg, struct str key, struct str bytes);
-    void *other_arg;
+    void *arg;
 };
 /* Binds the sockets; nothing is sent before mesh_thread_join(). Errors: an address that cannot be bound or advertised. */
-MUST_CHECK struct mesh_thread *mesh_thread_start(const struct mesh_thread_options *options, struct err *err);
+MUST_CHECK struct mesh_thread *mesh_thread_start(const struct process *p, const struct mesh_thread_options *options, struct err *err);
 /* Begins to join its peers; from now on what they say goes to `alerts`. */
 MUST_CHECK bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *alerts, struct err *err);
 struct str mesh_thread_name(const struct mesh_thread *m); /* this node's in the mesh; any thread */
 /* relay: heard from a peer and news here. Any thread. */
 void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str record, bool relay);
 void mesh_thread_send(struct mesh_thread *m, struct str to, struct str key, struct str bytes); /* to one tocsin member */
-void mesh_thread_claim(struct mesh_thread *m, struct str to, struct str bytes); /* to: one member, or empty: all tocsin ones */
+void mesh_thread_claim(void *mesh_thread, struct str to, struct str bytes); /* to: one member, or empty: all tocsin ones */
 /* Asks peers for what was missed; alert_thread_heard(id) when they have told. */
 void mesh_thread_hear(struct mesh_thread *m, uint64_t id);
+void mesh_thread_before_turn(struct mesh_thread *m); /* of a notification that waits for it: time to hear what peers have sent */
 uint64_t mesh_thread_pauses(const struct mesh_thread *m, mono_ms now); /* gossip_io_pauses(); any thread */
 void mesh_thread_status(struct mesh_thread *m, struct arena *a, struct api_cluster *out);
 void mesh_thread_reload(struct mesh_thread *m); /* key file */

@@ -1,11 +1,13 @@
 /* One loop; attempts and cancellations come by mail, in order, so that a cancellation never overtakes its attempt. */
 #include "alertmanager/send_thread.h"
 
+#include "alertmanager/alert_thread.h"
 #include "alertmanager/generation.h"
 #include "base/mem.h"
+#include "base/version.h"
 #include "io/http_client.h"
-#include "io/thread.h"
 #include "notify/notify_io.h"
+#include "process/loop_thread.h"
 
 #include <stdatomic.h>
 
@@ -20,14 +22,13 @@ struct send_mail {
 
 struct send_thread {
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct mailbox *inbox;
     struct notify_io *io;
-    struct send_thread_options o;
-    struct buf user_agent;
+    struct alert_thread *const *alerts;
     atomic_size_t in_flight;
     size_t answered; /* in this turn */
-    struct loop_call stop, turn_end;
+    struct loop_call turn_end;
 };
 
 static const struct receiver_env *env_of(struct notify_receivers *r)
@@ -38,7 +39,7 @@ static const struct receiver_env *env_of(struct notify_receivers *r)
 static void result(void *arg, struct notify_result *r)
 {
     struct send_thread *s = arg;
-    s->o.result(s->o.arg, r);
+    alert_thread_result(*s->alerts, r);
     if (s->answered++ == 0)
         loop_at_turn_end(s->loop, &s->turn_end);
 }
@@ -48,7 +49,7 @@ static void end_turn(void *arg)
     struct send_thread *s = arg;
     if (s->answered == 0)
         return;
-    s->o.results_end(s->o.arg);
+    alert_thread_results_end(*s->alerts);
     atomic_fetch_sub(&s->in_flight, s->answered);
     s->answered = 0;
 }
@@ -64,35 +65,21 @@ static void deliver(void *arg, struct mail *m)
     mem_free(mail);
 }
 
-static void run(void *arg)
-{
-    struct send_thread *s = arg;
-    loop_run(s->loop);
-    mailbox_close(s->inbox);
-    notify_io_free(s->io);
-    end_turn(s); /* what was cancelled now */
-}
-
-struct send_thread *send_thread_start(const struct send_thread_options *options, struct err *err)
+struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts, struct err *err)
 {
     struct send_thread *s = MEM_NEW(struct send_thread);
-    s->o = *options;
+    s->alerts = alerts;
     s->turn_end = (struct loop_call){ .run = end_turn, .arg = s };
-    buf_str(&s->user_agent, options->user_agent);
-    s->loop = loop_new("send", options->loop_metrics);
-    s->inbox = mailbox_new(s->loop, "send", INBOX_MAX, options->mailbox_metrics, deliver, s);
-    s->io = notify_io_new(s->loop, &(struct notify_io_options){ .user_agent = buf_view(&s->user_agent), .env = env_of,
+    s->loop = loop_new("send", p->loop_metrics);
+    s->inbox = mailbox_new(s->loop, "send", INBOX_MAX, p->mailbox_metrics, deliver, s);
+    s->io = notify_io_new(s->loop, &(struct notify_io_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER), .env = env_of,
                                                                 .result = result, .arg = s });
-    metric_registry_add(options->registry, http_client_metric_descs, http_client_metric_descs_count,
+    metric_registry_add(p->registry, http_client_metric_descs, http_client_metric_descs_count,
                         http_client_stats(notify_io_client(s->io)), NULL, NULL);
-    if (thread_start(&s->thread, "send", run, s, err))
+    if (loop_thread_start(&s->thread, "send", s->loop, err))
         return s;
-    mailbox_close(s->inbox);
-    notify_io_free(s->io);
-    mailbox_free(s->inbox);
-    loop_free(s->loop);
-    buf_deinit(&s->user_agent);
-    mem_free(s);
+    send_thread_stop(s);
+    send_thread_free(s);
     return NULL;
 }
 
@@ -123,19 +110,14 @@ size_t send_thread_in_flight(const struct send_thread *s)
     return atomic_load(&s->in_flight);
 }
 
-static void end_loop(void *arg)
-{
-    struct send_thread *s = arg;
-    loop_stop(s->loop);
-}
-
 void send_thread_stop(struct send_thread *s)
 {
     if (!s)
         return;
-    s->stop = (struct loop_call){ .run = end_loop, .arg = s };
-    loop_post(s->loop, &s->stop);
-    thread_join(&s->thread);
+    loop_thread_stop(&s->thread);
+    mailbox_close(s->inbox);
+    notify_io_free(s->io);
+    end_turn(s); /* what was cancelled now */
 }
 
 void send_thread_free(struct send_thread *s)
@@ -144,6 +126,5 @@ void send_thread_free(struct send_thread *s)
         return;
     mailbox_free(s->inbox);
     loop_free(s->loop);
-    buf_deinit(&s->user_agent);
     mem_free(s);
 }

@@ -4,22 +4,12 @@
 #define TOCSIN_ALERTMANAGER_SEND_THREAD_H
 
 #include "alertmanager/alert_thread.h"
-#include "base/metric.h"
-#include "io/loop.h"
-#include "io/mailbox.h"
 #include "notify/pipeline.h"
+#include "process/process.h"
 
 struct send_thread;
-struct send_thread_options {
-    struct str user_agent;
-    struct metric_registry *registry;
-    struct loop_metrics *loop_metrics;
-    struct mailbox_metrics *mailbox_metrics;
-    void (*result)(void *arg, struct notify_result *r); /* on the send thread; copies */
-    void (*results_end)(void *arg); /* after the last result of a turn of the loop */
-    void *arg;
-};
-MUST_CHECK struct send_thread *send_thread_start(const struct send_thread_options *options, struct err *err);
+/* *alerts is there by the first attempt. */
+MUST_CHECK struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts, struct err *err);
 void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a); /* takes its references over */
 void send_thread_cancel(struct send_thread *s, uint64_t attempt);
 size_t send_thread_in_flight(const struct send_thread *s); /* any thread */

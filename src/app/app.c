@@ -23,9 +23,10 @@
 #include "io/signals.h"
 #include "io/zones.h"
 #include "model/duration.h"
-#include "process/flag_list.h"
 #include "process/auto_reload.h"
 #include "process/features.h"
+#include "process/flag_list.h"
+#include "process/process.h"
 #include "process/reload.h"
 #include "process/web_access.h"
 #include "prometheus/prometheus_half.h"
@@ -47,19 +48,15 @@ struct app_stats {
 
 struct app {
     const struct options *o;
-    struct features features;
-    struct loop *loop;
+    struct process process;
     struct signals *signals;
     struct arena arena; /* texts that live as long as the process */
-    struct metric_registry *registry;
     struct loop_metrics loop_metrics;
     struct mailbox_metrics mailbox_metrics;
-    struct process_stats process;
+    struct process_stats process_stats;
     struct app_stats stats;
     struct metric_desc build_info;
 
-    struct str config_path, external_url, hostname;
-    struct reload *reload;
     struct auto_reload *auto_reload; /* NULL: the configuration is read when somebody asks */
     bool has_alerts, has_prometheus; /* what runs */
 
@@ -75,7 +72,6 @@ struct app {
 
     atomic_bool serving;
     atomic_bool failed; /* ends with exit code 1 */
-    bool said;          /* --config.check: there is nothing to run */
     bool quitting;      /* a signal came */
 };
 
@@ -110,26 +106,26 @@ static bool read_config(struct app *a, struct config **c, struct buf *place, str
 {
     struct buf text = { 0 };
     struct notices notices;
-    const struct config_options options = { .path = a->config_path,
-                                            .matcher_mode = features_matcher_mode(&a->features),
+    const struct config_options options = { .path = a->o->config_file,
+                                            .matcher_mode = features_matcher_mode(&a->process.features),
                                             .fs = fs_posix(),
                                             .local_zone = zones_get(STR("Local")),
-                                            .start_zeros = feature_on(&a->features, FEATURE_START_ZEROS),
-                                            .extra_scrape_metrics = feature_on(&a->features, FEATURE_EXTRA_SCRAPE_METRICS),
+                                            .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
+                                            .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
                                             .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
                                             .environment = env_get };
     notices_init(&notices);
-    bool ok = fs_read_file(fs_posix(), a->config_path, CONFIG_FILE_MAX, &text, err) &&
+    bool ok = fs_read_file(fs_posix(), a->o->config_file, CONFIG_FILE_MAX, &text, err) &&
               config_load(buf_view(&text), &options, c, &notices, err);
     if (ok && a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) {
         config_release(*c);
         ok = false;
     }
-    log_notices(&notices, a->config_path);
+    log_notices(&notices, a->o->config_file);
     for (size_t i = 0; place && i < notices.n; i++) {
         if (notices.v[i].kind != NOTICE_PLACE)
             continue;
-        buf_printf(place, "\n%.*s: ", STR_ARG(a->config_path));
+        buf_printf(place, "\n%.*s: ", STR_ARG(a->o->config_file));
         notice_write(place, &notices.v[i]);
     }
     notices_deinit(&notices);
@@ -150,9 +146,9 @@ static bool load_same_halves(void *arg, struct config **c, struct err *err)
     auto_reload_reading(a->auto_reload);
     if (!read_config(a, c, &place, err)) {
         if (!a->has_alerts && err->code == ERR_INVALID)
-            err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_path));
+            err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->o->config_file));
         if (!a->has_alerts)
-            err_wrap(err, "couldn't load configuration (--config.file=%s)", bind_quote(a->config_path).text);
+            err_wrap(err, "couldn't load configuration (--config.file=%s)", bind_quote(a->o->config_file).text);
         err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&place)));
         buf_deinit(&place);
         return false;
@@ -169,7 +165,7 @@ static bool load_same_halves(void *arg, struct config **c, struct err *err)
 
 static const struct config *running_config(void *arg)
 {
-    return reload_config(((struct app *)arg)->reload);
+    return reload_config(((struct app *)arg)->process.reload);
 }
 
 /* The mesh cannot be joined at all. Any thread. */
@@ -177,7 +173,7 @@ static void request_failed_end(void *arg)
 {
     struct app *a = arg;
     atomic_store(&a->failed, true);
-    loop_stop(a->loop);
+    loop_stop(a->process.loop);
 }
 
 /* The halves do not know each other: what the Prometheus halves of replicas say to each other passes by here. */
@@ -188,43 +184,24 @@ static void from_mesh(void *arg, struct str key, struct str bytes)
         prometheus_half_heard(a->prometheus, key, bytes);
 }
 
-static void to_mesh(void *arg, struct str key, struct str bytes)
-{
-    alert_half_tell(((struct app *)arg)->alerts, key, bytes);
-}
-
 static bool start_alert_half(struct app *a, struct err *err)
 {
-    const struct alert_half_options options = {
-        .options = a->o, .features = &a->features, .fs = fs_posix(), .external_url = a->external_url,
-        .hostname = a->hostname, .loop = a->loop, .web = a->access, .reload = a->reload, .registry = a->registry,
-        .loop_metrics = &a->loop_metrics, .mailbox_metrics = &a->mailbox_metrics, .fatal = request_failed_end,
-        .fatal_arg = a, .other_keys = prometheus_half_mesh_keys, .other = from_mesh, .other_arg = a,
-    };
-    a->alerts = alert_half_start(&options, err);
-    return a->alerts != NULL;
-}
-
-/* Of rules: any thread. */
-static void ask_alerts(void *arg, struct api_ask *q)
-{
-    alert_half_ask(((struct app *)arg)->alerts, q);
+    const struct mesh_thread_options mesh = { .web = a->access, .fatal = request_failed_end, .other_keys = prometheus_half_mesh_keys,
+                                              .other = from_mesh, .arg = a };
+    a->alerts = alert_half_start(&a->process, &mesh, err);
+    if (!a->alerts)
+        return false;
+    a->process.alerts.ask = alert_half_ask;
+    a->process.alerts.tell = alert_half_tell;
+    a->process.alerts.arg = a->alerts;
+    a->process.alerts.source = alert_half_source(a->alerts);
+    return true;
 }
 
 static bool start_prometheus_half(struct app *a, const struct config *c, struct err *err)
 {
-    uint64_t seed;
-    crypto_random(&seed, sizeof seed);
-    const struct prometheus_half_options options = { .options = a->o, .features = &a->features, .config = c,
-                                                     .fs = fs_posix(), .seed = seed, .hostname = a->hostname,
-                                                     .tell_mesh = a->has_alerts ? to_mesh : NULL, .tell_arg = a,
-                                                     .external_url = a->external_url, .route_prefix = a->web.prefix,
-                                                     .ask_alerts = a->has_alerts ? ask_alerts : NULL, .ask_arg = a,
-                                                     .alert_source = a->alerts ? alert_half_source(a->alerts) : 0,
-                                                     .mailbox_metrics = &a->mailbox_metrics,
-                                                     .started = a->api.backend.started, .replay = &a->replay,
-                                                     .registry = a->registry, .loop = a->loop,
-                                                     .loop_metrics = &a->loop_metrics, .reload = a->reload };
+    const struct prometheus_half_options options = { .process = &a->process, .config = c, .route_prefix = a->web.prefix,
+                                                     .started = a->api.backend.started, .replay = &a->replay };
     a->prometheus = prometheus_half_start(&options, err);
     if (!a->prometheus)
         return false;
@@ -234,29 +211,11 @@ static bool start_prometheus_half(struct app *a, const struct config *c, struct 
 
 /* ---- HTTP ---- */
 
-static void call_finish(struct api_call *c)
-{
-    http_exchange_finish(c->carrier);
-}
-
-static void handle(void *arg, struct http_exchange *x)
-{
-    struct app *a = arg;
-    struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
-    c->call.req = &x->request;
-    c->call.res = &x->response;
-    c->call.carrier = x;
-    c->call.finish = call_finish;
-    c->call.now = clock_wall();
-    c->call.agreed = clock_agreed();
-    web_handle(&a->web, c);
-}
-
 static void backend_ask(void *arg, struct api_ask *q)
 {
     struct app *a = arg;
     if (q->what == API_RELOAD)
-        reload_ask(a->reload, q);
+        reload_ask(a->process.reload, q);
     else
         alert_half_ask(a->alerts, q);
 }
@@ -269,7 +228,7 @@ static bool is_ready(void *arg, struct buf *why)
 
 static void request_quit(void *arg)
 {
-    loop_stop(((struct app *)arg)->loop);
+    loop_stop(((struct app *)arg)->process.loop);
 }
 
 static size_t choose_listeners(struct app *a, struct http_listener *out)
@@ -314,7 +273,7 @@ static bool bind_listeners(struct app *a, struct err *err)
         .limits = { .timeout_ms = timeout_ns ? (timeout_ns + 999999) / 1000000 : 0,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
                                            ? (unsigned)a->o->web_max_connections : 0 },
-        .hooks = web_access_hooks(a->access), .handle = handle, .arg = a, .vital = is_vital,
+        .hooks = web_access_hooks(a->access), .handle = web_access_serve, .arg = &a->web, .vital = is_vital,
         .timeout_text = arena_printf(&a->arena, "Exceeded configured timeout of %.*s.\n", STR_ARG(buf_view(&shown))),
     };
     buf_deinit(&shown);
@@ -332,7 +291,7 @@ static bool external_url(struct app *a, struct err *err)
     struct http_url u;
     struct str text = a->o->web_external_url;
     if (text.n == 0)
-        text = arena_printf(&a->arena, "http://%.*s:%u/", STR_ARG(a->hostname), (unsigned)http_server_port(a->server, 0));
+        text = arena_printf(&a->arena, "http://%.*s:%u/", STR_ARG(a->process.hostname), (unsigned)http_server_port(a->server, 0));
     if (is_quote(text.p[0]) || is_quote(text.p[text.n - 1])) /* of a shell or a YAML file; alone they would pass for a path */
         return err_set(err, ERR_INVALID, "failed to determine external URL: it must not begin or end with quotes: %.*s", STR_ARG(text));
     if (!http_url_parse(&a->arena, text, &u, err))
@@ -350,10 +309,9 @@ static bool external_url(struct app *a, struct err *err)
     u.raw_path = STR_EMPTY;
     struct buf out = { 0 };
     http_url_write(&out, &u);
-    a->external_url = arena_str_take(&a->arena, &out);
+    a->process.external_url = arena_str_take(&a->arena, &out);
     struct str prefix = a->o->web_route_prefix.n ? a->o->web_route_prefix : u.path;
-    prefix = str_trim_set(prefix, STR("/"));
-    a->web.prefix = prefix.n ? arena_printf(&a->arena, "/%.*s", STR_ARG(prefix)) : STR_EMPTY;
+    a->web.prefix = web_prefix(&a->arena, prefix);
     return true;
 }
 
@@ -373,17 +331,17 @@ static void prepare_web(struct app *a)
 {
     a->api.backend = (struct api_backend){ .arg = a, .ask = backend_ask, .config = running_config,
                                            .started = clock_wall() };
-    a->api.mode = features_matcher_mode(&a->features);
+    a->api.mode = features_matcher_mode(&a->process.features);
     a->api.version = STR(VERSION_OF_ALERTMANAGER);
     a->api.revision = STR("tocsin-" TOCSIN_VERSION);
     a->api.route_labels = alert_half_route_labels;
-    a->api.flags = flag_list(&a->arena, a->o, &a->api.flags_count);
+    a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, &a->api.flags_count);
     a->web.api = a->has_alerts ? &a->api : NULL;
     a->web.control = &a->api;
     a->web.get_limit = get_limit(a->o);
     a->early_v1 = (struct api_v1){ .is_starting = true, .replay = &a->replay, .started = a->api.backend.started };
     a->web.early_v1 = &a->early_v1;
-    a->web.registry = a->registry;
+    a->web.registry = a->process.registry;
     a->web.lifecycle_open = a->has_alerts && !a->has_prometheus;
     a->web.lifecycle_enabled = a->o->web_enable_lifecycle;
     a->web.ready = is_ready;
@@ -394,13 +352,13 @@ static void prepare_web(struct app *a)
 
 static void register_metrics(struct app *a)
 {
-    struct metric_registry *r = a->registry;
+    struct metric_registry *r = a->process.registry;
     metric_stats_init(loop_metric_descs, loop_metric_descs_count, &a->loop_metrics);
     metric_stats_init(mailbox_metric_descs, mailbox_metric_descs_count, &a->mailbox_metrics);
     metric_stats_init(web_metrics, web_metrics_count, &a->web.stats);
     metric_registry_add(r, loop_metric_descs, loop_metric_descs_count, &a->loop_metrics, NULL, NULL);
     metric_registry_add(r, mailbox_metric_descs, mailbox_metric_descs_count, &a->mailbox_metrics, NULL, NULL);
-    metric_registry_add(r, process_metric_descs, process_metric_descs_count, &a->process, process_stats_collect, NULL);
+    metric_registry_add(r, process_metric_descs, process_metric_descs_count, &a->process_stats, process_stats_collect, NULL);
     metric_registry_add(r, &a->build_info, 1, &a->stats, NULL, NULL);
     gauge_set(&a->stats.build_info, 1);
     if (a->has_prometheus) {
@@ -461,11 +419,11 @@ static void on_signal(void *arg, int signo)
 {
     struct app *a = arg;
     if (signo == SIGHUP) {
-        reload_ask(a->reload, NULL);
+        reload_ask(a->process.reload, NULL);
         return;
     }
     a->quitting = true;
-    loop_stop(a->loop);
+    loop_stop(a->process.loop);
 }
 
 static bool listen_now(struct app *a, struct err *err)
@@ -495,7 +453,7 @@ static bool serve(struct app *a, struct err *err)
 
 static void shut_down(struct app *a)
 {
-    reload_stop(a->reload);
+    reload_stop(a->process.reload);
     if (!atomic_exchange(&a->serving, false))
         web_close(&a->web);
     (void)service_notify(STR("STOPPING=1"));
@@ -504,11 +462,10 @@ static void shut_down(struct app *a)
     prometheus_half_quiesce(a->prometheus, DRAIN_MS);
     alert_half_quiesce(a->alerts, DRAIN_MS);
     alert_half_stop(a->alerts);
-    if (a->server)
-        http_server_free(a->server);
+    http_server_free(a->server);
     prometheus_half_stop(a->prometheus);
     alert_half_free(a->alerts);
-    reload_free(a->reload);
+    reload_free(a->process.reload);
     auto_reload_free(a->auto_reload);
     web_access_close(a->access);
     confine_end();
@@ -525,38 +482,18 @@ static void restore_default_signals(void)
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
 
-static void watch_config(struct app *a, const struct config *c)
+/* All that comes before the first configuration is put into force. */
+static bool prepare(struct app *a, const struct config *c, struct err *err)
 {
-    const struct auto_reload_options options = { .loop = a->loop, .fs = fs_posix(), .reload = a->reload, .path = a->config_path,
-                                                 .first = c, .interval_ms = a->o->config_auto_reload_interval_ms };
-    if (a->o->config_auto_reload || feature_on(&a->features, FEATURE_AUTO_RELOAD))
-        a->auto_reload = auto_reload_new(&options);
-}
-
-static bool start(struct app *a, struct err *err)
-{
-    if (!features_parse(&a->features, a->o->enable_features, err))
-        return err_wrap(err, "error parsing the feature flag list");
-    features_log(&a->features);
-    if (!http_login_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
-        return false;
-    struct config *c = NULL;
-    if (!load_config(a, &c, err))
-        return err_wrap(err, "error loading configuration file");
     a->has_alerts = c->alert_half;
     a->has_prometheus = c->prometheus.present;
-    if (!check_options(a->o, &a->features, a->has_prometheus, err) ||
-        !(features_check_names(&a->features, a->has_prometheus, err) || err_wrap(err, "error parsing the feature flag list")) ||
-        !check_flags(c, a->o, err)) {
-        config_release(c);
+    if (!check_options(a->o, &a->process.features, a->has_prometheus, err) ||
+        !(features_check_names(&a->process.features, a->has_prometheus, err) || err_wrap(err, "error parsing the feature flag list")) ||
+        !check_flags(c, a->o, err))
         return false;
-    }
-    if (a->o->config_check) {
-        bool ok = (a->o->web_external_url.n == 0 || external_url(a, err)) && check_and_say(c, a->o, &a->features, err);
-        config_release(c);
-        a->said = true;
-        return ok;
-    }
+    if (a->o->config_check)
+        return (a->o->web_external_url.n == 0 || external_url(a, err)) && check_and_say(c, a->o, &a->process.features, err);
+
     log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
              LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
     if (a->o->sandbox)
@@ -567,46 +504,51 @@ static bool start(struct app *a, struct err *err)
         mem_share_heaps();
     prepare_web(a);
     register_metrics(a);
-    watch_config(a, c);
-    bool ok = bind_listeners(a, err) && external_url(a, err) && (!a->has_prometheus || listen_now(a, err)) &&
-              (!a->has_alerts || start_alert_half(a, err)) && (!a->has_prometheus || start_prometheus_half(a, c, err));
-    if (!ok) {
-        config_release(c);
-        return false;
-    }
-    return reload_first(a->reload, c, err) && (a->quitting || serve(a, err));
+    if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
+        a->auto_reload = auto_reload_new(&a->process, c);
+    return bind_listeners(a, err) && external_url(a, err) && (!a->has_prometheus || listen_now(a, err)) &&
+           (!a->has_alerts || start_alert_half(a, err)) && (!a->has_prometheus || start_prometheus_half(a, c, err));
 }
 
-static struct str host_name(struct arena *arena)
+static bool start(struct app *a, struct err *err)
 {
-    char name[256] = "localhost";
-    if (gethostname(name, sizeof name - 1) != 0)
-        return STR("localhost");
-    return arena_str(arena, str_c(name));
+    struct config *c = NULL;
+    if (!features_parse(&a->process.features, a->o->enable_features, err))
+        return err_wrap(err, "error parsing the feature flag list");
+    features_log(&a->process.features);
+    if (!http_login_init(&a->web.login, a->o->web_user_header, a->o->web_user_header_from, err))
+        return false;
+    if (!load_config(a, &c, err))
+        return err_wrap(err, "error loading configuration file");
+    bool ok = prepare(a, c, err);
+    if (ok && !a->o->config_check)
+        return reload_first(a->process.reload, c, err) && (a->quitting || serve(a, err));
+    config_release(c);
+    return ok;
 }
 
 int app_run(const struct options *options, const char *commit)
 {
     struct app *a = MEM_NEW(struct app);
+    char host[256] = "";
     struct err err = { 0 };
     a->o = options;
     arena_init(&a->arena, ARENA_NO_LIMIT);
     a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "The build of tocsin that this is.");
     a->build_info.labels = arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
-    a->config_path = options->config_file;
-    a->hostname = host_name(&a->arena);
-    a->registry = metric_registry_new();
-    a->loop = loop_new("main", NULL);
-    const struct reload_options reload = { .loop = a->loop, .load = load_same_halves, .arg = a, .path = a->config_path };
-    a->reload = reload_new(&reload);
+    a->process = (struct process){ .options = options, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main", NULL),
+                                   .loop_metrics = &a->loop_metrics, .mailbox_metrics = &a->mailbox_metrics };
+    a->process.hostname = gethostname(host, sizeof host - 1) == 0 ? arena_str(&a->arena, str_c(host)) : STR("localhost");
+    a->process.reload = reload_new(&(struct reload_options){ .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = options->config_file });
     crypto_init();
-    a->signals = signals_new(a->loop, on_signal, a, &err);
+    crypto_random(&a->process.seed, sizeof a->process.seed);
+    a->signals = signals_new(a->process.loop, on_signal, a, &err);
     bool ok = a->signals && start(a, &err);
     if (!ok) {
         log_error("tocsin exited with error", LOG_ERR(&err));
-    } else if (!a->said) {
+    } else if (!options->config_check) {
         if (!a->quitting && !atomic_load(&a->failed)) /* either may have stopped the first configuration's run of the loop */
-            loop_run(a->loop);
+            loop_run(a->process.loop);
         log_info("Shutting down gracefully");
     }
     ok = ok && !atomic_load(&a->failed);
@@ -614,10 +556,10 @@ int app_run(const struct options *options, const char *commit)
     if (a->quitting) /* after POST /-/quit the first signal is no second one */
         restore_default_signals();
     shut_down(a);
-    if (ok && !a->said)
+    if (ok && !options->config_check)
         log_info("Received shutdown signal, exiting gracefully...");
-    loop_free(a->loop);
-    metric_registry_free(a->registry);
+    loop_free(a->process.loop);
+    metric_registry_free(a->process.registry);
     metric_stats_deinit(loop_metric_descs, loop_metric_descs_count, &a->loop_metrics);
     metric_stats_deinit(mailbox_metric_descs, mailbox_metric_descs_count, &a->mailbox_metrics);
     metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);

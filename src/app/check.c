@@ -60,13 +60,13 @@ static bool check_advertised(struct str address, struct err *err)
 static bool check_cluster(const struct options *o, struct err *err)
 {
     struct gossip_io_options io = { 0 };
-    bool ok = check_addresses("cluster.listen-address", (struct str_list){ &o->cluster_listen_address, 1 }, err) &&
-              check_addresses("cluster.peer", o->cluster_peers, err) && check_advertised(o->cluster_advertise_address, err) &&
-              (mesh_options_fill(o, fs_posix(), &io, err) || err_wrap(err, "unable to initialize gossip mesh"));
+    if (!check_addresses("cluster.listen-address", (struct str_list){ &o->cluster_listen_address, 1 }, err) ||
+        !check_addresses("cluster.peer", o->cluster_peers, err) || !check_advertised(o->cluster_advertise_address, err))
+        return false;
+    if (!mesh_options_fill(o, fs_posix(), &io, err))
+        return err_wrap(err, "unable to initialize gossip mesh");
     mesh_options_release(&io);
-    if (io.keyring)
-        gossip_keyring_free(io.keyring);
-    return ok;
+    return true;
 }
 
 static bool say_cluster(const struct options *o, struct err *err)

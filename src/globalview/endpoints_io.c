@@ -23,7 +23,7 @@ struct endpoints {
     struct lock lock; /* guards what follows. Rank: 30 */
     pthread_cond_t wake;
     struct endpoints_view *view;
-    bool ending, published;
+    bool published;
     _Atomic bool stop;
     /* The thread's. */
     struct names names;
@@ -182,17 +182,11 @@ static void run(void *arg)
     while (!atomic_load(&e->stop)) {
         look(e);
         int64_t pause = ask_all(e) || e->o.find ? INFO_MS : FIRST_MS; /* what was found may be no store */
-        for (int64_t waited = 0; waited < pause && !atomic_load(&e->stop); waited += FIRST_MS) {
-            struct timespec until;
-            clock_gettime(CLOCK_REALTIME, &until);
-            until.tv_nsec += FIRST_MS * 1000000;
-            until.tv_sec += until.tv_nsec / 1000000000;
-            until.tv_nsec %= 1000000000;
-            lock_take(&e->lock);
-            if (!e->ending)
-                pthread_cond_timedwait(&e->wake, &e->lock.m, &until);
-            lock_give(&e->lock);
-        }
+        const struct wire_time t = wire_time_add_ms(clock_wall(), pause);
+        lock_take(&e->lock);
+        while (!atomic_load(&e->stop) && pthread_cond_timedwait(&e->wake, &e->lock.m, &(struct timespec){ t.s, t.ns }) == 0)
+            continue;
+        lock_give(&e->lock);
     }
 }
 
@@ -203,7 +197,6 @@ struct endpoints *endpoints_start(const struct endpoints_options *o, struct err 
     e->view = MEM_NEW(struct endpoints_view);
     atomic_store(&e->view->count, 1);
     arena_init(&e->view->arena, ARENA_NO_LIMIT);
-    names_init(&e->names);
     lock_init(&e->lock);
     pthread_cond_init(&e->wake, NULL);
     bool whole; /* the thread tells */
@@ -219,7 +212,6 @@ void endpoints_stop(struct endpoints *e)
         return;
     atomic_store(&e->stop, true);
     lock_take(&e->lock);
-    e->ending = true;
     pthread_cond_signal(&e->wake);
     lock_give(&e->lock);
     thread_join(&e->thread);

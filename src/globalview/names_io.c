@@ -8,7 +8,6 @@
 
 #include <netdb.h>
 #include <resolv.h>
-#include <string.h>
 
 #define DNS_BYTES_MAX 65536
 
@@ -16,7 +15,7 @@ struct found {
     struct arena *arena;
     struct str origin; /* that is being looked up */
     struct str *v, *origins;
-    size_t n, capacity;
+    size_t n, capacity, origins_capacity;
 };
 
 static void add(struct found *f, struct str address)
@@ -24,11 +23,8 @@ static void add(struct found *f, struct str address)
     for (size_t i = 0; i < f->n; i++)
         if (str_eq(f->v[i], address))
             return;
-    if (f->n == f->capacity) {
-        f->capacity = mem_grow(f->capacity, f->n + 1);
-        f->v = mem_realloc_array(f->v, f->capacity, sizeof *f->v);
-        f->origins = mem_realloc_array(f->origins, f->capacity, sizeof *f->origins);
-    }
+    ARENA_RESERVE(f->arena, f->v, f->capacity, f->n + 1);
+    ARENA_RESERVE(f->arena, f->origins, f->origins_capacity, f->n + 1);
     f->origins[f->n] = f->origin;
     f->v[f->n++] = arena_str(f->arena, address);
 }
@@ -103,16 +99,6 @@ static void keep_old(const struct names *names, struct found *f)
             add(f, names->found.v[i]);
 }
 
-/* From the heap to the arena. */
-static const struct str *moved(struct arena *a, struct str *v, size_t n)
-{
-    struct str *kept = arena_alloc_array(a, n, sizeof *v);
-    if (n)
-        memcpy(kept, v, n * sizeof *v);
-    mem_free(v);
-    return kept;
-}
-
 void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms)
 {
     struct arena fresh;
@@ -125,17 +111,11 @@ void names_refresh(struct names *names, const struct str_list *addresses, int64_
         if (!look_up(names, &f, f.origin))
             keep_old(names, &f);
     }
-    names->found = (struct str_list){ moved(&fresh, f.v, f.n), f.n };
-    names->origins = moved(&fresh, f.origins, f.n);
+    names->found = (struct str_list){ f.v, f.n };
+    names->origins = f.origins;
     arena_deinit(&names->arena);
     names->arena = fresh;
     names->looked_up = clock_mono();
-}
-
-void names_init(struct names *names)
-{
-    *names = (struct names){ 0 };
-    arena_init(&names->arena, ARENA_NO_LIMIT);
 }
 
 void names_deinit(struct names *names)

@@ -12,17 +12,16 @@
 #include "forward/forward_io.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
-#include "io/thread.h"
 #include "io/tls.h"
+#include "process/loop_thread.h"
 
-#define INBOX_MAX     10000
-#define DRAIN_POLL_MS 10
+#define INBOX_MAX 10000
 
 struct alert_delivery {
-    struct alert_delivery_options o;
+    const struct process *process;
     struct alert_sink sink;
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct mailbox *inbox;
     struct forward_io *io;
     atomic_bool full; /* told once */
@@ -33,9 +32,7 @@ struct alert_delivery {
     struct arena places_arena;
 
     struct reload_commit *commit;
-    struct loop_call apply_call, stop_call;
-    struct loop_timer drain;
-    mono_ms drain_until;
+    struct loop_call apply_call;
 };
 
 /* A batch on its way, with all that it points at. */
@@ -110,10 +107,10 @@ static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *ale
         s.starts_at = wire_time_add_ms(s.starts_at, off_ms);
         s.ends_at = wire_time_add_ms(s.ends_at, off_ms);
         s.updated_at = b->ask.now;
-        s.source = d->o.source;
+        s.source = d->process->alerts.source;
         b->alerts[b->ask.specs_count++] = s;
     }
-    d->o.ask(d->o.arg, &b->ask);
+    d->process->alerts.ask(d->process->alerts.arg, &b->ask);
 }
 
 /* ---- to others ---- */
@@ -146,19 +143,13 @@ static struct wire_time to_ms(struct wire_time t)
     return (struct wire_time){ t.s, t.ns / 1000000 * 1000000 };
 }
 
-static const struct config *config_now(struct alert_delivery *d)
-{
-    lock_take(&d->lock);
-    const struct config *c = d->config ? config_retain(d->config) : NULL;
-    lock_give(&d->lock);
-    return c;
-}
-
 static void receive(void *arg, const struct alert_spec *alerts, size_t n)
 {
     struct alert_delivery *d = arg;
-    const struct config *c = config_now(d);
     struct arena a;
+    lock_take(&d->lock);
+    const struct config *c = config_retain(d->config);
+    lock_give(&d->lock);
     if (!c)
         return;
     const struct alerting_config *alerting = &c->prometheus.alerting;
@@ -170,7 +161,7 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
         told[i].starts_at = to_ms(told[i].starts_at);
         told[i].ends_at = to_ms(told[i].ends_at);
     }
-    if (kept && d->o.ask)
+    if (kept && d->process->alerts.ask)
         to_dispatcher(d, told, kept);
     if (kept && alerting->alertmanagers_count)
         to_others(d, told, kept);
@@ -231,8 +222,7 @@ static void apply(void *arg)
     const struct config *before = d->config;
     d->config = c;
     lock_give(&d->lock);
-    if (before)
-        config_release(before);
+    config_release(before);
     reload_committed(d->commit);
 }
 
@@ -246,79 +236,44 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 
 /* ---- life ---- */
 
-static void retain_config(void *owner)
+struct alert_delivery *alert_delivery_start(const struct process *p, struct discovery_stats *discovery, struct err *err)
 {
-    (void)config_retain(owner);
-}
-static void release_config(void *owner)
-{
-    config_release(owner);
-}
-
-static void run(void *arg)
-{
-    struct alert_delivery *d = arg;
-    loop_run(d->loop);
-    mailbox_close(d->inbox);
-    forward_io_free(d->io);
-}
-
-struct alert_delivery *alert_delivery_start(const struct alert_delivery_options *options, struct err *err)
-{
-    const struct options *o = options->options;
+    const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
-    d->o = *options;
+    d->process = p;
     d->sink = (struct alert_sink){ .arg = d, .send = receive };
     lock_init(&d->lock);
     arena_init(&d->places_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };
-    d->loop = loop_new("forward", options->loop_metrics);
-    d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, options->mailbox_metrics, deliver, d);
+    d->loop = loop_new("forward", p->loop_metrics);
+    d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, p->mailbox_metrics, deliver, d);
     d->io = forward_io_new(&(struct forward_io_options){
-        .loop = d->loop, .fs = options->fs, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .loop = d->loop, .fs = p->fs, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
         .queue_capacity = o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,
         .batch = o->alertmanager_batch_size > 0 ? (size_t)o->alertmanager_batch_size : 256, /* the flag's default */
-        .discovery_stats = options->discovery_stats, .registry = options->registry, .is_ruler = options->is_ruler, .moved = moved, .arg = d,
-        .retain = retain_config, .release = release_config });
-    const struct reload_participant participant = { .arg = d, .check = alert_delivery_check, .commit = commit };
-    reload_add(options->reload, &participant);
-    if (thread_start(&d->thread, "forward", run, d, err))
+        .discovery_stats = discovery, .registry = p->registry, .is_ruler = p->is_ruler, .moved = moved, .arg = d,
+        .retain = config_owner_retain, .release = config_owner_release });
+    reload_add(p->reload, &(struct reload_participant){ .arg = d, .check = alert_delivery_check, .commit = commit });
+    if (loop_thread_start(&d->thread, "forward", d->loop, err))
         return d;
-    mailbox_close(d->inbox);
-    forward_io_free(d->io);
     alert_delivery_stop(d, 0);
     return NULL;
 }
 
-static void drain(void *arg)
+static bool is_idle(void *io)
 {
-    struct alert_delivery *d = arg;
-    if (forward_io_idle(d->io) || !mono_before(loop_now(d->loop), d->drain_until))
-        loop_stop(d->loop);
-}
-
-static void stop(void *arg)
-{
-    struct alert_delivery *d = arg;
-    d->drain = (struct loop_timer){ .fire = drain, .arg = d };
-    loop_timer_every(d->loop, &d->drain, DRAIN_POLL_MS);
-    drain(d);
+    return forward_io_idle(io);
 }
 
 void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
 {
     if (!d)
         return;
-    if (d->thread.started) {
-        d->drain_until = mono_add(clock_mono(), d->o.options->alertmanager_drain_on_shutdown ? drain_ms : 0);
-        d->stop_call = (struct loop_call){ .run = stop, .arg = d };
-        loop_post(d->loop, &d->stop_call);
-        thread_join(&d->thread);
-    }
-    mailbox_free(d->inbox);
+    loop_thread_drain(&d->thread, d->process->options->alertmanager_drain_on_shutdown ? drain_ms : 0, is_idle, d->io);
+    mailbox_free(d->inbox); /* which hands on what it still has */
+    forward_io_free(d->io);
     loop_free(d->loop);
-    if (d->config)
-        config_release(d->config);
+    config_release(d->config);
     arena_deinit(&d->places_arena);
     lock_deinit(&d->lock);
     mem_free(d);

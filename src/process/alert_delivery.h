@@ -7,32 +7,15 @@
 #define TOCSIN_PROCESS_ALERT_DELIVERY_H
 
 #include "alert/sink.h"
-#include "api/backend.h"
-#include "base/fs.h"
 #include "discovery/stats.h"
 #include "forward/forward.h"
-#include "io/loop.h"
-#include "io/mailbox.h"
-#include "process/options.h"
+#include "process/process.h"
 #include "process/reload.h"
 
 struct alert_delivery;
-struct alert_delivery_options {
-    const struct options *options;
-    struct fs *fs;
-    struct reload *reload; /* it adds itself as a participant */
-    struct metric_registry *registry;
-    struct discovery_stats *discovery_stats;
-    struct loop_metrics *loop_metrics;
-    struct mailbox_metrics *mailbox_metrics;
-    void (*ask)(void *arg, struct api_ask *q); /* the own dispatcher; NULL: none */
-    void *arg;
-    bool is_ruler; /* of Thanos's kind: its metrics, too */
-    uint64_t source; /* what this node's rules are to it */
-};
 /* Whether the Alertmanagers of the file could be told: their TLS files are there. */
 MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
-MUST_CHECK struct alert_delivery *alert_delivery_start(const struct alert_delivery_options *options, struct err *err);
+MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p, struct discovery_stats *discovery, struct err *err);
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
 /* The Alertmanagers that are told now; in the arena. Any thread. */
 void alert_delivery_places(struct alert_delivery *d, struct arena *a, struct forward_places *out);

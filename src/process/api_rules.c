@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/clock_io.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 #include "rules/rule_file.h"
 
 #define SUMMARY_MS      5000
@@ -15,7 +15,8 @@
 #define FILE_BYTES_MAX  ((size_t)128 << 20)
 
 struct api_rules {
-    struct api_rules_options o;
+    const struct process *process;
+    unsigned features;
     struct lock lock; /* guards groups and their files. Rank: 1 */
     struct api_groups groups;
 
@@ -26,9 +27,9 @@ struct api_rules {
     void (*changed)(void *arg);
     void *changed_arg;
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct loop_timer timer;
-    struct loop_call heard_call, end_call;
+    struct loop_call heard_call;
 };
 
 /* ---- the folder ---- */
@@ -37,13 +38,13 @@ static bool write_space(struct api_rules *r, struct str space, struct err *err)
 {
     struct buf path = { 0 }, text = { 0 };
     struct err missing = { 0 };
-    buf_printf(&path, "%.*s/", STR_ARG(r->o.options->ruler_path));
+    buf_printf(&path, "%.*s/", STR_ARG(r->process->options->ruler_path));
     api_groups_file_name(space, &path);
     buf_c(&path, ".yaml");
     bool ok = true;
     if (api_groups_write_yaml(&r->groups, space, STR("groups"), &text))
-        ok = fs_replace_file(r->o.fs, buf_view(&path), buf_view(&text), err);
-    else if (!r->o.fs->remove(r->o.fs, buf_view(&path), &missing) && missing.code != ERR_NOT_FOUND)
+        ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&text), err);
+    else if (!r->process->fs->remove(r->process->fs, buf_view(&path), &missing) && missing.code != ERR_NOT_FOUND)
         ok = err_set(err, missing.code, "%s", missing.text);
     buf_deinit(&path);
     buf_deinit(&text);
@@ -62,9 +63,9 @@ static bool save(struct api_rules *r, bool *any, struct err *err)
         ok = ok && write_space(r, space, err);
     }
     if (*any && ok) {
-        buf_printf(&path, "%.*s/groups", STR_ARG(r->o.options->ruler_path));
+        buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
         api_groups_write(&r->groups, &all);
-        ok = fs_replace_file(r->o.fs, buf_view(&path), buf_view(&all), err);
+        ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all), err);
     }
     buf_deinit(&path);
     buf_deinit(&all);
@@ -76,9 +77,9 @@ static bool load(struct api_rules *r, struct err *err)
     struct buf path = { 0 }, all = { 0 }, nothing = { 0 };
     struct err missing = { 0 };
     bool any;
-    buf_printf(&path, "%.*s/groups", STR_ARG(r->o.options->ruler_path));
-    bool ok = fs_mkdir_all(r->o.fs, r->o.options->ruler_path, err);
-    if (ok && !fs_read_file(r->o.fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) && missing.code != ERR_NOT_FOUND)
+    buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
+    bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
+    if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) && missing.code != ERR_NOT_FOUND)
         ok = err_set(err, missing.code, "%s", missing.text);
     ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err) && save(r, &any, err);
     buf_deinit(&path);
@@ -91,8 +92,8 @@ static bool load(struct api_rules *r, struct err *err)
 
 static void tell(struct api_rules *r, struct buf *news)
 {
-    if (news->n && r->o.tell)
-        r->o.tell(r->o.arg, STR(API_RULES_MESH_KEY), buf_view(news));
+    if (news->n && r->process->alerts.tell)
+        r->process->alerts.tell(r->process->alerts.arg, STR(API_RULES_MESH_KEY), buf_view(news));
     buf_deinit(news);
 }
 
@@ -175,13 +176,12 @@ static bool read_groups(struct api_rules *r, const struct api_v1_ruler_ask *q, s
 /* Checked as a rule file is. */
 static bool set_group(struct api_rules *r, const struct api_v1_ruler_ask *q, struct buf *news, struct err *err)
 {
-    const struct config *c = reload_config(r->o.reload);
+    const struct config *c = reload_config(r->process->reload);
     const bool legacy = c && str_eq(c->global.prometheus.scrape.validation, STR("legacy"));
-    const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8, .features = r->o.features, .is_group = true };
+    const struct rule_file_options options = { .names = legacy ? NAMES_LEGACY : NAMES_UTF8, .features = r->features, .is_group = true };
     struct rule_file f;
     struct buf text = { 0 };
-    if (c)
-        config_release(c);
+    config_release(c);
     bool ok = rule_file_parse(&f, q->body, &options);
     for (size_t i = 0; i < f.errors_count; i++)
         if (i == 0 || !str_eq(f.errors[i], f.errors[i - 1]))
@@ -231,22 +231,15 @@ bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf
 
 /* ---- life ---- */
 
-static void run(void *arg)
-{
-    struct api_rules *r = arg;
-    if (r->o.tell)
-        loop_timer_every(r->loop, &r->timer, SUMMARY_MS);
-    loop_run(r->loop);
-}
-
-bool api_rules_start(const struct api_rules_options *o, struct api_rules **out, struct err *err)
+bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out, struct err *err)
 {
     struct api_rules *r = MEM_NEW(struct api_rules);
     *out = r;
-    r->o = *o;
+    r->process = p;
+    r->features = features;
     lock_init(&r->lock);
     lock_init(&r->inbox_lock);
-    r->loop = loop_new("ruler", o->loop_metrics);
+    r->loop = loop_new("ruler", p->loop_metrics);
     r->timer = (struct loop_timer){ .fire = summarize, .arg = r };
     r->heard_call = (struct loop_call){ .run = merge_heard, .arg = r };
     return load(r, err);
@@ -256,7 +249,9 @@ bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg, 
 {
     r->changed = changed;
     r->changed_arg = arg;
-    if (!thread_start(&r->thread, "ruler", run, r, err))
+    if (r->process->alerts.tell)
+        loop_timer_every(r->loop, &r->timer, SUMMARY_MS);
+    if (!loop_thread_start(&r->thread, "ruler", r->loop, err))
         return false;
     lock_take(&r->inbox_lock);
     r->is_open = true;
@@ -264,23 +259,14 @@ bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg, 
     return true;
 }
 
-static void end(void *arg)
-{
-    struct api_rules *r = arg;
-    loop_timer_stop(r->loop, &r->timer);
-    loop_stop(r->loop);
-}
-
 void api_rules_stop(struct api_rules *r)
 {
-    if (!r || !r->thread.started)
+    if (!r)
         return;
     lock_take(&r->inbox_lock);
     r->is_open = false;
     lock_give(&r->inbox_lock);
-    r->end_call = (struct loop_call){ .run = end, .arg = r };
-    loop_post(r->loop, &r->end_call);
-    thread_join(&r->thread);
+    loop_thread_stop(&r->thread);
 }
 
 void api_rules_free(struct api_rules *r)

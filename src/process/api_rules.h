@@ -7,26 +7,14 @@
 #define TOCSIN_PROCESS_API_RULES_H
 
 #include "api/v1.h"
-#include "base/fs.h"
-#include "io/loop.h"
-#include "process/options.h"
-#include "process/reload.h"
+#include "process/process.h"
 #include "rules/api_groups.h"
 
 #define API_RULES_MESH_KEY "tocsin.rules"
 
 struct api_rules;
-struct api_rules_options {
-    const struct options *options;
-    struct fs *fs;
-    unsigned features;     /* enum promql_features */
-    struct reload *reload; /* for the configuration in force */
-    struct loop_metrics *loop_metrics;
-    void (*tell)(void *arg, struct str key, struct str bytes); /* to the other replicas; NULL: there are none */
-    void *arg;
-};
-/* Reads the folder, which is made if it is not there. */
-MUST_CHECK bool api_rules_start(const struct api_rules_options *o, struct api_rules **out, struct err *err);
+/* Reads the folder, which is made if it is not there. `features`: enum promql_features. */
+MUST_CHECK bool api_rules_start(const struct process *p, unsigned features, struct api_rules **out, struct err *err);
 /* From now on peers are spoken to, and changed() is called when groups have changed. */
 MUST_CHECK bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg, struct err *err);
 void api_rules_stop(struct api_rules *r); /* changed() is called no more; NULL is fine */

@@ -5,20 +5,12 @@
 #ifndef TOCSIN_PROCESS_AUTO_RELOAD_H
 #define TOCSIN_PROCESS_AUTO_RELOAD_H
 
-#include "base/fs.h"
+#include "process/process.h"
 #include "process/reload.h"
 
 struct auto_reload;
-struct auto_reload_options {
-    struct loop *loop;
-    struct fs *fs;
-    struct reload *reload;
-    const struct config *first; /* read a moment ago */
-    struct str path;            /* of the configuration */
-    int64_t interval_ms;        /* a second at least */
-};
-/* Before any other participant is added: what those read must not be newer than what is remembered of it. */
-struct auto_reload *auto_reload_new(const struct auto_reload_options *options);
+/* `first` was read a moment ago. Before any other participant is added: what those read must not be newer than what is remembered of it. */
+struct auto_reload *auto_reload_new(const struct process *p, const struct config *first);
 void auto_reload_reading(struct auto_reload *a); /* the configuration is about to be read again; NULL is fine */
 void auto_reload_free(struct auto_reload *a); /* after reload_free; NULL is fine */
 

@@ -59,14 +59,14 @@ const struct http_param *flag_values(struct arena *a, const struct command *c, c
     return v;
 }
 
-const struct api_flag *flag_list(struct arena *a, const struct options *o, size_t *count)
+const struct api_flag *flag_list(struct arena *a, const struct command *c, const struct options *o, size_t *count)
 {
     char name[] = "tocsin", *argv[] = { name, NULL };
     struct options defaults = { 0 };
     struct err err = { 0 };
-    bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = &defaults }, &tocsin_command, 1, argv, &err);
+    bool ok = command_line_parse(&(struct command_line){ .arena = a, .values = &defaults }, c, 1, argv, &err);
     ASSERT(ok); /* no flag is required */
-    const struct http_param *given = flag_values(a, &tocsin_command, o, count), *usual = flag_values(a, &tocsin_command, &defaults, count);
+    const struct http_param *given = flag_values(a, c, o, count), *usual = flag_values(a, c, &defaults, count);
     struct api_flag *v = arena_alloc_array(a, *count, sizeof *v);
     for (size_t i = 0; i < *count; i++)
         v[i] = (struct api_flag){ given[i].name, given[i].value, usual[i].value };

@@ -55,58 +55,74 @@ bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_
     io->reconnect_interval_ms = o->cluster_reconnect_interval_ns / ms;
     io->reconnect_timeout_ms = o->cluster_reconnect_timeout_ns / ms;
     io->peer_timeout_ms = o->cluster_peer_timeout_ns / ms;
-    if (o->cluster_tls_config.n && !load_tls(o->cluster_tls_config, fs, io, err))
-        return false;
-    if (o->cluster_secret_key_file.n == 0)
-        return true;
-    io->keyring = mesh_options_keys(o, fs, err);
-    io->closed = true;
-    return io->keyring || err_wrap(err, "cluster secret key file");
+    bool ok = o->cluster_tls_config.n == 0 || load_tls(o->cluster_tls_config, fs, io, err);
+    if (ok && o->cluster_secret_key_file.n) {
+        io->keyring = mesh_options_keys(o, fs, err);
+        io->closed = true;
+        ok = io->keyring || err_wrap(err, "cluster secret key file");
+    }
+    if (!ok)
+        mesh_options_release(io);
+    return ok;
 }
 
 void mesh_options_release(struct gossip_io_options *io)
 {
     tls_server_release(io->tls_server);
     tls_client_release(io->tls_client);
+    gossip_keyring_free(io->keyring);
 }
 
-/* ---- certificates that change ---- */
+/* ---- a mesh ---- */
 
 static void look(void *arg)
 {
-    struct mesh_tls *t = arg;
+    struct mesh *m = arg;
     struct gossip_io_options fresh = { 0 };
     struct err err = { 0 };
-    if (!tls_client_changed(t->client) && !tls_server_changed(t->server))
+    if (!tls_client_changed(m->tls_client) && !tls_server_changed(m->tls_server))
         return;
-    if (!load_tls(t->options->cluster_tls_config, t->fs, &fresh, &err)) {
-        if (!t->failed)
+    if (!load_tls(m->process->options->cluster_tls_config, m->process->fs, &fresh, &err)) {
+        if (!m->tls_failed)
             log_error("a certificate of the cluster has changed, and cannot be read; the old one stays in use", LOG_ERR(&err));
-        t->failed = true;
+        m->tls_failed = true;
         mesh_options_release(&fresh);
         return;
     }
-    (void)gossip_io_set_tls(t->mesh, fresh.tls_client, fresh.tls_server);
-    tls_client_release(t->client);
-    tls_server_release(t->server);
-    t->client = fresh.tls_client;
-    t->server = fresh.tls_server;
-    t->failed = false;
+    (void)gossip_io_set_tls(m->io, fresh.tls_client, fresh.tls_server);
+    tls_client_release(m->tls_client);
+    tls_server_release(m->tls_server);
+    m->tls_client = fresh.tls_client;
+    m->tls_server = fresh.tls_server;
+    m->tls_failed = false;
 }
 
-void mesh_tls_start(struct mesh_tls *t, const struct options *o, struct fs *fs, const struct gossip_io_options *io, struct gossip_io *mesh)
+bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io, struct err *err)
 {
-    if (!io->tls_server)
+    *m = (struct mesh){ .process = p, .loop = io->loop, .tls_client = io->tls_client, .tls_server = io->tls_server,
+                        .tls_timer = { .fire = look, .arg = m } };
+    gossip_stats_init(&m->stats);
+    io->stats = &m->stats;
+    io->peer_stats = &m->peer_stats;
+    io->io_stats = &m->io_stats;
+    io->mailbox_metrics = p->mailbox_metrics;
+    m->io = gossip_io_open(io, err);
+    if (!m->io)
+        return false;
+    metric_registry_add(p->registry, gossip_metrics, gossip_metrics_count, &m->stats, NULL, NULL);
+    metric_registry_add(p->registry, peer_metrics, peer_metrics_count, &m->peer_stats, NULL, NULL);
+    if (m->tls_server)
+        loop_timer_every(m->loop, &m->tls_timer, MESH_TLS_MS);
+    return true;
+}
+
+void mesh_close(struct mesh *m)
+{
+    if (!m->loop)
         return;
-    *t = (struct mesh_tls){ .options = o, .fs = fs, .loop = io->loop, .mesh = mesh, .client = tls_client_retain(io->tls_client),
-                            .server = tls_server_retain(io->tls_server), .timer = { .fire = look, .arg = t } };
-    loop_timer_every(io->loop, &t->timer, MESH_TLS_MS);
-}
-
-void mesh_tls_stop(struct mesh_tls *t)
-{
-    if (t->loop)
-        loop_timer_stop(t->loop, &t->timer);
-    tls_client_release(t->client);
-    tls_server_release(t->server);
+    loop_timer_stop(m->loop, &m->tls_timer);
+    tls_client_release(m->tls_client);
+    tls_server_release(m->tls_server);
+    gossip_io_free(m->io);
+    gossip_stats_deinit(&m->stats);
 }

@@ -6,27 +6,31 @@
 #include "gossip/gossip_io.h"
 #include "io/loop.h"
 #include "process/options.h"
+#include "process/process.h"
 
-/* All that flags say; the caller adds loop, statistics and events. ERR_*: a key or TLS file is bad. */
+/* All that flags say. ERR_*: a key or TLS file is bad, and nothing has to be released. */
 MUST_CHECK bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io, struct err *err);
-void mesh_options_release(struct gossip_io_options *io); /* once the mesh is open, or when it is not to be */
+void mesh_options_release(struct gossip_io_options *io); /* if no mesh is opened with them */
 
-/* Certificates, keys and CAs of --cluster.tls-config whose files change are in use within MESH_TLS_MS: rotation needs no restart, as
- * upstream, which reads the pair for each handshake. */
+/* A mesh by these flags, with its statistics. Certificates, keys and CAs of --cluster.tls-config whose files change are in use within
+ * MESH_TLS_MS: rotation needs no restart, as upstream, which reads the pair for each handshake. */
 #define MESH_TLS_MS 2000
-struct mesh_tls {
-    const struct options *options;
-    struct fs *fs;
+struct mesh {
+    struct gossip_io *io; /* NULL: not open */
+    struct gossip_stats stats;
+    struct peer_stats peer_stats;
+    struct gossip_io_stats io_stats;
+
+    const struct process *process;
     struct loop *loop;
-    struct gossip_io *mesh;
-    struct tls_client *client;
-    struct tls_server *server;
-    bool failed; /* the last look, and the log knows */
-    struct loop_timer timer;
+    struct tls_client *tls_client;
+    struct tls_server *tls_server;
+    bool tls_failed; /* the last look, and the log knows */
+    struct loop_timer tls_timer;
 };
-/* `io` is what the mesh was opened with, before mesh_options_release(); its loop does not run yet. Without TLS nothing happens. */
-void mesh_tls_start(struct mesh_tls *t, const struct options *o, struct fs *fs, const struct gossip_io_options *io, struct gossip_io *mesh);
-void mesh_tls_stop(struct mesh_tls *t); /* the loop runs no more, and is still there; zeroed is fine */
+/* Takes over `io`, which has its flags, its events and a loop that does not run yet. Binds; sends nothing. */
+MUST_CHECK bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options *io, struct err *err);
+void mesh_close(struct mesh *m); /* the loop runs no more, and is still there; zeroed is fine */
 MUST_CHECK struct gossip_keyring *mesh_options_keys(const struct options *o, struct fs *fs, struct err *err);
 
 #endif

@@ -12,7 +12,6 @@
 struct options {
     /* both halves */
     struct str config_file;
-    bool config_file_given;
     bool config_check; /* --config.check, --dry-run: say what would run, and end */
     struct str_list web_listen_addresses; /* empty: :9093 and/or :9090 by what runs */
     bool web_systemd_socket;

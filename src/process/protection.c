@@ -22,7 +22,8 @@ struct protection_stats {
 };
 
 struct protection {
-    struct protection_options o;
+    const struct process *process;
+    struct tsdb *const *db;
     struct protection_stats stats; /* what other threads go by, too */
     atomic_bool holds_rules;
 
@@ -71,11 +72,11 @@ static void look(void *arg)
         p->trimmed_at = now;
     }
     uint64_t used = process_own_memory_bytes();
-    if (!shedding_step(&p->shedding, now, used, tsdb_vacant_bytes(*p->o.db)))
+    if (!shedding_step(&p->shedding, now, used, tsdb_vacant_bytes(*p->db)))
         return;
     enum shed_level level = p->shedding.level;
-    log_warn(says[level], LOG_INT("used_bytes", used), LOG_INT("limit_bytes", p->o.limit_bytes));
-    tsdb_cap_series(*p->o.db, level == SHED_SERIES);
+    log_warn(says[level], LOG_INT("used_bytes", used), LOG_INT("limit_bytes", p->shedding.limit_bytes));
+    tsdb_cap_series(*p->db, level == SHED_SERIES);
     gauge_set(&p->stats.shedding, level);
 }
 
@@ -84,7 +85,7 @@ static void look(void *arg)
 static bool store(struct protection *p, const uint8_t *bytes, size_t n)
 {
     struct err ignored; /* a full disk is told by others */
-    return p->file && p->o.fs->write(p->o.fs, p->file, 0, bytes, n, &ignored);
+    return p->file && p->process->fs->write(p->process->fs, p->file, 0, bytes, n, &ignored);
 }
 
 static void save(struct protection *p)
@@ -102,12 +103,12 @@ static void crashed(void *arg)
 
 static struct life open_life(struct protection *p)
 {
-    struct fs *fs = p->o.fs;
+    struct fs *fs = p->process->fs;
     struct fs_file *f;
     struct err ignored; /* the store will meet the same */
     uint8_t bytes[LIFE_BYTES] = { 0 };
     size_t got;
-    buf_printf(&p->path, "%.*s/tocsin.life", STR_ARG(p->o.dir));
+    buf_printf(&p->path, "%.*s/tocsin.life", STR_ARG(p->process->options->tsdb_path));
     if (fs->open(fs, buf_view(&p->path), FS_READ | FS_WRITE | FS_CREATE, &f, &ignored)) {
         if (fs->lock(fs, f, &ignored) && fs->read(fs, f, 0, bytes, sizeof bytes, &got, &ignored))
             p->file = f;
@@ -148,30 +149,31 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     if (p->life.stage == LIFE_RUNNING || p->birth.queries_ms == 0) {
         all_back(p);
     } else {
-        loop_timer_in(p->o.loop, &p->rules_back, p->birth.rules_ms);
-        loop_timer_in(p->o.loop, &p->all_back, p->birth.queries_ms);
+        loop_timer_in(p->process->loop, &p->rules_back, p->birth.rules_ms);
+        loop_timer_in(p->process->loop, &p->all_back, p->birth.queries_ms);
     }
     if (p->life.stage == LIFE_STARTING) {
         p->life.stage = LIFE_RUNNING;
         save(p);
-        loop_timer_in(p->o.loop, &p->forget, PROTECT_FORGET_MS);
-        if (p->o.limit_bytes)
-            loop_timer_every(p->o.loop, &p->look, LOOK_EVERY_MS);
+        loop_timer_in(p->process->loop, &p->forget, PROTECT_FORGET_MS);
+        if (p->shedding.limit_bytes)
+            loop_timer_every(p->process->loop, &p->look, LOOK_EVERY_MS);
     }
     reload_committed(rc);
 }
 
-struct protection *protection_new(const struct protection_options *o)
+struct protection *protection_new(const struct process *process, uint64_t limit_bytes, struct tsdb *const *db)
 {
     struct protection *p = MEM_NEW(struct protection);
-    p->o = *o;
-    p->shedding.limit_bytes = o->limit_bytes;
+    p->process = process;
+    p->db = db;
+    p->shedding.limit_bytes = limit_bytes;
     p->look = (struct loop_timer){ .fire = look, .arg = p };
     p->rules_back = (struct loop_timer){ .fire = rules_back, .arg = p };
     p->all_back = (struct loop_timer){ .fire = all_back, .arg = p };
     p->forget = (struct loop_timer){ .fire = forget, .arg = p };
-    metric_registry_add(o->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
-    reload_add(o->reload, &(const struct reload_participant){ .arg = p, .commit = commit });
+    metric_registry_add(process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
+    reload_add(process->reload, &(const struct reload_participant){ .arg = p, .commit = commit });
 
     const struct life last = open_life(p);
     uint64_t oom_kills = machine_oom_kills();
@@ -197,11 +199,11 @@ void protection_free(struct protection *p)
     crash_unwatch();
     struct loop_timer *timers[] = { &p->look, &p->rules_back, &p->all_back, &p->forget };
     for (size_t i = 0; i < ARRAY_LEN(timers); i++)
-        loop_timer_stop(p->o.loop, timers[i]);
+        loop_timer_stop(p->process->loop, timers[i]);
     if (p->file) {
-        if (!p->o.fs->remove(p->o.fs, buf_view(&p->path), &err))
+        if (!p->process->fs->remove(p->process->fs, buf_view(&p->path), &err))
             log_debug("The count of deaths cannot be removed", LOG_ERR(&err));
-        p->o.fs->close(p->o.fs, p->file);
+        p->process->fs->close(p->process->fs, p->file);
     }
     buf_deinit(&p->path);
     mem_free(p);

@@ -4,7 +4,7 @@
  * sleeps while no job is there; else it looks at all of them every WATCH_MS: those whose time is over or that nobody wants are
  * told to stop, and those of them that still wait are refused by it.
  *
- * Why a lock, here in app/: queues and list of running jobs are touched for a few instructions by threads that would otherwise
+ * Why a lock: queues and list of running jobs are touched for a few instructions by threads that would otherwise
  * have to pass each job through a loop twice, which costs more than a small query itself.
  *
  * Q1  A job is in a queue, or in the list of those that run, or nobody but its thread knows it.
@@ -25,11 +25,6 @@
 #define WATCH_MS          100
 #define QUERY_STACK_BYTES ((size_t)8 << 20) /* expressions nest up to 1000 deep; touched lazily */
 
-struct query_thread {
-    struct thread thread;
-    struct queries *queries;
-};
-
 struct query_stats {
     struct gauge running, concurrent_max;
 };
@@ -46,7 +41,7 @@ struct queries {
     struct job_queue rules, people; /* waiting */
     struct query_job *running;
     size_t people_running, busy, idle_threads, threads_count;
-    struct query_thread *threads;
+    struct thread *threads;
     bool stopping;
     struct thread watch_thread;
     struct query_stats stats;
@@ -139,8 +134,7 @@ void query_job_ended(struct query_job *j)
 
 static void run_thread(void *arg)
 {
-    struct query_thread *t = arg;
-    struct queries *s = t->queries;
+    struct queries *s = arg;
     lock_take(&s->lock);
     for (;;) {
         struct query_job *j = take_next(s);
@@ -164,9 +158,7 @@ static void run_thread(void *arg)
 /* With the lock held, or before there is a second thread. */
 static bool make_thread(struct queries *s, struct err *err)
 {
-    struct query_thread *t = &s->threads[s->threads_count];
-    t->queries = s;
-    if (!thread_start_deep(&t->thread, s->o.thread_name ? s->o.thread_name : "query", QUERY_STACK_BYTES, run_thread, t, err))
+    if (!thread_start_deep(&s->threads[s->threads_count], s->o.thread_name ? s->o.thread_name : "query", QUERY_STACK_BYTES, run_thread, s, err))
         return false;
     s->threads_count++;
     return true;
@@ -303,7 +295,7 @@ void queries_stop(struct queries *s)
     pthread_cond_signal(&s->watch);
     lock_give(&s->lock);
     for (size_t i = 0; i < s->threads_count; i++)
-        thread_join(&s->threads[i].thread);
+        thread_join(&s->threads[i]);
     thread_join(&s->watch_thread);
     pthread_cond_destroy(&s->work);
     pthread_cond_destroy(&s->watch);

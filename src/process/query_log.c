@@ -49,14 +49,6 @@ static void measure(struct query_log_stats *s, const char *slice, double seconds
     histogram_observe(metric_vec_histogram(s->duration_histogram, &name), seconds);
 }
 
-static void measure_parts(struct query_log_stats *s, const struct query_ran *q)
-{
-    measure(s, "queue_time", q->queued_s);
-    measure(s, "prepare_time", q->stats->prepare_s);
-    measure(s, "inner_eval", q->stats->inner_s);
-    measure(s, "result_sort", q->stats->sort_s);
-}
-
 struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots, struct metric_registry *registry)
 {
     struct query_log *l = MEM_NEW(struct query_log);
@@ -151,7 +143,10 @@ void query_log_end(struct query_log *l, size_t place, const struct query_ran *q)
     if (l->active)
         active_log_end(l->active, place);
     counter_add_shared(&l->stats.samples, q->stats->samples_total);
-    measure_parts(&l->stats, q);
+    measure(&l->stats, "queue_time", q->queued_s);
+    measure(&l->stats, "prepare_time", q->stats->prepare_s);
+    measure(&l->stats, "inner_eval", q->stats->inner_s);
+    measure(&l->stats, "result_sort", q->stats->sort_s);
     if (gauge_get(&l->stats.enabled) == 0)
         return;
     write_line(&line, q);

@@ -97,8 +97,7 @@ static void all_committed(struct reload *r)
     r->config = r->next;
     lock_give(&r->lock);
     r->next = NULL;
-    if (old)
-        config_release(old);
+    config_release(old);
     secret_files_check(r->config, warn_of_secret, NULL);
     log_info("Completed loading of configuration file", LOG_STR("component", STR("configuration")),
              LOG_STR("file", r->o.path));
@@ -217,9 +216,17 @@ void reload_ask(struct reload *r, struct api_ask *q)
 const struct config *reload_config(struct reload *r)
 {
     lock_take(&r->lock);
-    const struct config *c = r->config ? config_retain(r->config) : NULL;
+    const struct config *c = config_retain(r->config);
     lock_give(&r->lock);
     return c;
+}
+
+bool reload_external_labels(struct reload *r, struct arena *a, struct labels *out)
+{
+    const struct config *c = reload_config(r);
+    *out = c ? labels_copy(a, c->global.prometheus.external) : (struct labels){ 0 };
+    config_release(c);
+    return c != NULL;
 }
 
 struct reload *reload_new(const struct reload_options *options)
@@ -256,10 +263,8 @@ void reload_free(struct reload *r)
     if (!r)
         return;
     reload_stop(r);
-    if (r->next)
-        config_release(r->next);
-    if (r->config)
-        config_release(r->config);
+    config_release(r->next);
+    config_release(r->config);
     lock_deinit(&r->lock);
     mem_free(r);
 }

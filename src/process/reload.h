@@ -61,5 +61,7 @@ void reload_ask(struct reload *r, struct api_ask *q);
 void reload_committed(struct reload_commit *commit);
 /* The configuration in force, retained; NULL before the first. Any thread. */
 const struct config *reload_config(struct reload *r);
+/* Its external labels, in the arena. False: there is none yet. Any thread. */
+bool reload_external_labels(struct reload *r, struct arena *a, struct labels *out);
 
 #endif

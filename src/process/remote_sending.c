@@ -4,33 +4,29 @@
 #include "base/lock.h"
 #include "base/mem.h"
 #include "base/version.h"
-#include "io/clock_io.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 #include "remote/sender_io.h"
 
-#define DRAIN_POLL_MS 10
-
 struct remote_sending {
-    struct remote_sending_options o;
+    const struct process *process;
+    struct tsdb *db;
     struct buf dir;
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct remote_sender *sender;
     struct lock lock; /* guards pools. Rank: 1, held while targets are read */
     struct scrape_pools *pools;
     struct tail_place since; /* where the log ended when the last configuration was prepared: new entries begin there */
 
     struct reload_commit *commit;
-    struct loop_call apply_call, stop_call;
-    struct loop_timer drain;
-    mono_ms drain_until;
+    struct loop_call apply_call, flush_call;
 };
 
 /* ---- what the sender asks for ---- */
 
 static bool open_tail(void *arg, const struct tail_place *from, struct tail **out, struct err *err)
 {
-    return tsdb_tail_open(((struct remote_sending *)arg)->o.db, from, out, err);
+    return tsdb_tail_open(((struct remote_sending *)arg)->db, from, out, err);
 }
 
 static struct tail_place log_end(void *arg)
@@ -40,7 +36,7 @@ static struct tail_place log_end(void *arg)
 
 static void need_log(void *arg, const struct tail_place *v, size_t n)
 {
-    tsdb_need_log(((struct remote_sending *)arg)->o.db, v, n);
+    tsdb_need_log(((struct remote_sending *)arg)->db, v, n);
 }
 
 struct visit {
@@ -85,15 +81,6 @@ static void committed(void *arg, const struct tsdb_commit *c)
 
 /* ---- configurations ---- */
 
-static void retain(void *config)
-{
-    config_retain(config);
-}
-static void release(void *config)
-{
-    config_release(config);
-}
-
 static void apply(void *arg)
 {
     struct remote_sending *r = arg;
@@ -113,66 +100,51 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     struct remote_sending *r = arg;
     (void)prepared;
     r->commit = rc;
-    r->since = tsdb_tail_end(r->o.db); /* before anybody scrapes by the new configuration */
+    r->since = tsdb_tail_end(r->db); /* before anybody scrapes by the new configuration */
     loop_post(r->loop, &r->apply_call);
 }
 
 /* ---- life ---- */
 
-static void run(void *arg)
+static void flush(void *sender)
 {
-    struct remote_sending *r = arg;
-    loop_run(r->loop);
+    remote_sender_flush(sender);
 }
 
-static void drained(void *arg)
+static bool is_through(void *sender)
 {
-    struct remote_sending *r = arg;
-    if (remote_sender_is_through(r->sender) || !mono_before(loop_now(r->loop), r->drain_until))
-        loop_stop(r->loop);
+    return remote_sender_is_through(sender);
 }
 
-static void stop(void *arg)
-{
-    struct remote_sending *r = arg;
-    remote_sender_flush(r->sender);
-    r->drain = (struct loop_timer){ .fire = drained, .arg = r };
-    loop_timer_every(r->loop, &r->drain, DRAIN_POLL_MS);
-    drained(r);
-}
-
-bool remote_sending_start(const struct remote_sending_options *o, struct remote_sending **out, struct err *err)
+bool remote_sending_start(const struct process *p, struct tsdb *db, struct remote_sending **out, struct err *err)
 {
     struct remote_sending *r = MEM_NEW(struct remote_sending);
-    r->o = *o;
-    buf_printf(&r->dir, "%.*s/remote_write", STR_ARG(o->options->tsdb_path));
+    r->process = p;
+    r->db = db;
+    buf_printf(&r->dir, "%.*s/remote_write", STR_ARG(p->options->tsdb_path));
     lock_init(&r->lock);
-    r->loop = loop_new("remote", o->loop_metrics);
+    r->loop = loop_new("remote", p->loop_metrics);
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
-    r->stop_call = (struct loop_call){ .run = stop, .arg = r };
     const struct remote_sender_options sender = {
-        .loop = r->loop, .fs = o->fs, .dir = buf_view(&r->dir), .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .registry = o->registry, .open_tail = open_tail, .log_end = log_end, .need_log = need_log, .families = families,
-        .arg = r, .retain = retain, .release = release,
+        .loop = r->loop, .fs = p->fs, .dir = buf_view(&r->dir), .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .registry = p->registry, .open_tail = open_tail, .log_end = log_end, .need_log = need_log, .families = families,
+        .arg = r, .retain = config_owner_retain, .release = config_owner_release,
     };
     r->sender = remote_sender_new(&sender);
-    tsdb_on_commit(o->db, committed, r);
-    const struct reload_participant participant = { .arg = r, .check = check, .commit = commit };
-    reload_add(o->reload, &participant);
+    tsdb_on_commit(db, committed, r);
+    reload_add(p->reload, &(struct reload_participant){ .arg = r, .check = check, .commit = commit });
     *out = r;
-    return thread_start(&r->thread, "remote", run, r, err);
+    return loop_thread_start(&r->thread, "remote", r->loop, err);
 }
 
 void remote_sending_stop(struct remote_sending *r)
 {
     if (!r)
         return;
-    if (r->thread.started) {
-        r->drain_until = mono_add(clock_mono(), r->o.options->remote_flush_deadline_ms);
-        loop_post(r->loop, &r->stop_call);
-        thread_join(&r->thread);
-    }
-    tsdb_on_commit(r->o.db, NULL, NULL);
+    r->flush_call = (struct loop_call){ .run = flush, .arg = r->sender };
+    loop_post(r->loop, &r->flush_call);
+    loop_thread_drain(&r->thread, r->process->options->remote_flush_deadline_ms, is_through, r->sender);
+    tsdb_on_commit(r->db, NULL, NULL);
     remote_sender_free(r->sender);
     loop_free(r->loop);
     lock_deinit(&r->lock);

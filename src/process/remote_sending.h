@@ -5,25 +5,13 @@
 #ifndef TOCSIN_PROCESS_REMOTE_SENDING_H
 #define TOCSIN_PROCESS_REMOTE_SENDING_H
 
-#include "base/fs.h"
-#include "base/metric.h"
-#include "io/loop.h"
-#include "process/options.h"
-#include "process/reload.h"
+#include "process/process.h"
 #include "scrape/scrape.h"
 #include "tsdb/tsdb.h"
 
 struct remote_sending;
-struct remote_sending_options {
-    const struct options *options;
-    struct tsdb *db;
-    struct fs *fs;
-    struct metric_registry *registry;
-    struct loop_metrics *loop_metrics;
-    struct reload *reload; /* it adds itself as a participant */
-};
 /* Before anybody writes to the store. */
-MUST_CHECK bool remote_sending_start(const struct remote_sending_options *o, struct remote_sending **out, struct err *err);
+MUST_CHECK bool remote_sending_start(const struct process *p, struct tsdb *db, struct remote_sending **out, struct err *err);
 /* Whose targets say what metrics mean; NULL: they are about to go. */
 void remote_sending_targets(struct remote_sending *r, struct scrape_pools *pools);
 /* Once nobody writes any more: what is there is sent within --storage.remote.flush-deadline. NULL is fine. */

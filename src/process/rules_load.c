@@ -8,16 +8,10 @@
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
 
-static void reserve(struct rules_loaded *l)
+static void add_group(struct rules_loaded *l, struct rule_group *g)
 {
     MEM_RESERVE(l->groups, l->capacity, l->n + 1);
-}
-
-static bool add_group(struct rules_loaded *l, const struct rule_group_spec *spec, struct err *err)
-{
-    reserve(l);
-    l->groups[l->n] = rule_group_new(spec, err);
-    return l->groups[l->n] && ++l->n;
+    l->groups[l->n++] = g;
 }
 
 static void say(struct rules_loaded *l, struct str file, struct str error)
@@ -47,7 +41,10 @@ static bool load_text(struct rules_loaded *l, struct str path, struct str text, 
         spec.seed = o->seed;
         spec.restores = o->restores;
         spec.of_api = is_group;
-        ok = add_group(l, &spec, &err);
+        struct rule_group *g = rule_group_new(&spec, &err);
+        ok = g != NULL;
+        if (ok)
+            add_group(l, g);
     }
     if (err.code != ERR_NONE)
         say(l, path, err_text(&err));
@@ -100,12 +97,9 @@ struct rules_loaded *rules_load_again(const struct config *c, const struct rule_
 {
     struct rules_loaded *l = MEM_NEW(struct rules_loaded);
     l->config = config_retain(c);
-    for (size_t i = 0; i < in_force->n; i++) {
-        if (rule_group_of_api(in_force->v[i]))
-            continue;
-        reserve(l);
-        l->groups[l->n++] = rule_group_retain(in_force->v[i]);
-    }
+    for (size_t i = 0; i < in_force->n; i++)
+        if (!rule_group_of_api(in_force->v[i]))
+            add_group(l, rule_group_retain(in_force->v[i]));
     return l;
 }
 

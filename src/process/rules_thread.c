@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "http/url.h"
 #include "io/clock_io.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 #include "process/rules_load.h"
 
 #define HELD_ASK_MS   1000
@@ -21,7 +21,7 @@ struct rules_thread {
     struct arena arena;
     struct str path_prefix;
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct loop_timer timer;
     struct rule_stats *stats;
     struct rule_manager *manager;
@@ -37,7 +37,7 @@ struct rules_thread {
     struct rules_loaded *next;         /* main's until apply_call runs, as is the one after it */
     struct reload_commit *next_commit;
     struct reload_commit *commit; /* of the reload that is being put into force */
-    struct loop_call apply_call, refresh_call, stop_call;
+    struct loop_call apply_call, refresh_call;
     atomic_bool refreshing; /* refresh_call is posted */
     struct rules_loaded *coming; /* of a reload; NULL: only groups of the API have changed */
     bool pending; /* a change waits until the manager has settled */
@@ -207,7 +207,7 @@ static void done(void *arg);
 
 static void submit(struct rules_thread *r, const struct rule_work *work)
 {
-    const struct options *o = r->o.options;
+    const struct options *o = r->o.process->options;
     const struct prometheus_global_config *global = &r->config->global.prometheus;
     struct turn *t = MEM_NEW(struct turn);
     t->rules = r;
@@ -215,7 +215,7 @@ static void submit(struct rules_thread *r, const struct rule_work *work)
     t->config = config_retain(r->config);
     t->done_call = (struct loop_call){ .run = done, .arg = t };
     t->world = (struct rule_world){
-        .storage = r->o.storage, .ask = r->o.ask, .ask_arg = r->o.ask_arg, .sink = r->o.sink, .external_url = r->o.external_url, .path_prefix = r->path_prefix,
+        .storage = r->o.storage, .ask = r->o.ask, .ask_arg = r->o.ask_arg, .sink = r->o.sink, .external_url = r->o.process->external_url, .path_prefix = r->path_prefix,
         .graph_before = r->o.graph_before, .graph_after = r->o.graph_after,
         .external_labels = global->external, .query_offset_ms = global->rule_query_offset_ms,
         .resend_ms = o->rules_resend_delay_ms, .outage_tolerance_ms = o->rules_for_outage_tolerance_ms,
@@ -277,7 +277,7 @@ static void done(void *arg)
 static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
 {
     struct rules_thread *r = arg;
-    const struct rules_load_options options = { .fs = r->o.fs, .features = r->o.features, .seed = r->o.seed,
+    const struct rules_load_options options = { .fs = r->o.process->fs, .features = r->o.features, .seed = r->o.process->seed,
                                                 .restores = !r->loaded, .of_ruler = r->o.ask != NULL };
     *prepared = rules_load(c, &options, err);
     return *prepared != NULL;
@@ -292,7 +292,7 @@ static void drop(void *arg, void *prepared)
 static void apply_groups(struct rules_thread *r)
 {
     const struct config *before = r->config;
-    const struct rules_load_options options = { .features = r->o.features, .seed = r->o.seed, .restores = !before };
+    const struct rules_load_options options = { .features = r->o.features, .seed = r->o.process->seed, .restores = !before };
     struct rules_loaded *next = r->coming ? r->coming : rules_load_again(before, r->list);
     r->coming = NULL;
     r->config = config_retain(next->config);
@@ -306,8 +306,7 @@ static void apply_groups(struct rules_thread *r)
     r->list = rule_manager_list(r->manager);
     lock_give(&r->lock);
     rule_list_release(old);
-    if (before)
-        config_release(before);
+    config_release(before);
 }
 
 /* If anything waits for that, and can be: then goes on with the schedule. */
@@ -367,31 +366,26 @@ struct rule_list *rules_thread_list(void *rules_thread)
 
 /* ---- life ---- */
 
-static void run_loop(void *arg)
-{
-    loop_run(((struct rules_thread *)arg)->loop);
-}
-
 struct rules_thread *rules_thread_start(const struct rules_thread_options *options, struct err *err)
 {
+    const struct process *p = options->process;
     struct rules_thread *r = MEM_NEW(struct rules_thread);
     struct http_url url;
     struct err ignored;
     r->o = *options;
     arena_init(&r->arena, ARENA_NO_LIMIT);
     lock_init(&r->lock);
-    r->path_prefix = http_url_parse(&r->arena, options->external_url, &url, &ignored) ? url.path : STR_EMPTY;
-    r->loop = loop_new("rules", options->loop_metrics);
-    atomic_init(&r->slots, options->options->rules_max_concurrent_evals < HELPERS_MAX
-                               ? (int)options->options->rules_max_concurrent_evals : HELPERS_MAX);
+    r->path_prefix = http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
+    r->loop = loop_new("rules", p->loop_metrics);
+    atomic_init(&r->slots, p->options->rules_max_concurrent_evals < HELPERS_MAX
+                               ? (int)p->options->rules_max_concurrent_evals : HELPERS_MAX);
     r->timer = (struct loop_timer){ .fire = advance, .arg = r };
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     r->refresh_call = (struct loop_call){ .run = refresh, .arg = r };
-    r->stats = rule_stats_new(options->registry);
+    r->stats = rule_stats_new(p->registry);
     r->manager = rule_manager_new(r->stats);
-    const struct reload_participant participant = { .arg = r, .prepare = prepare, .commit = commit, .drop = drop };
-    reload_add(options->reload, &participant);
-    if (thread_start(&r->thread, "rules", run_loop, r, err))
+    reload_add(p->reload, &(struct reload_participant){ .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
+    if (loop_thread_start(&r->thread, "rules", r->loop, err))
         return r;
     rules_thread_stop(r);
     return NULL;
@@ -410,19 +404,14 @@ void rules_thread_stop(struct rules_thread *r)
 {
     if (!r)
         return;
-    if (r->thread.started) {
-        r->stop_call = (struct loop_call){ .run = stop, .arg = r };
-        loop_post(r->loop, &r->stop_call);
-        thread_join(&r->thread);
-    }
+    loop_thread_stop_by(&r->thread, stop, r);
     rule_manager_free(r->manager);
     rule_list_release(r->list);
     rule_stats_free(r->stats);
     loop_free(r->loop);
     if (r->coming)
         rules_loaded_free(r->coming);
-    if (r->config)
-        config_release(r->config);
+    config_release(r->config);
     arena_deinit(&r->arena);
     lock_deinit(&r->lock);
     mem_free(r);

@@ -5,21 +5,17 @@
 #ifndef TOCSIN_PROCESS_RULES_THREAD_H
 #define TOCSIN_PROCESS_RULES_THREAD_H
 
-#include "base/fs.h"
-#include "io/loop.h"
-#include "process/options.h"
-#include "process/reload.h"
 #include "process/api_queries.h"
+#include "process/options.h"
+#include "process/process.h"
 #include "rules/manager.h"
 
 struct rules_thread;
 struct rules_thread_options {
-    const struct options *options;
-    struct fs *fs;
-    struct str external_url, graph_before, graph_after; /* rule_world */
+    const struct process *process;
+    struct str graph_before, graph_after; /* rule_world */
     unsigned features; /* enum promql_features */
     bool concurrent;   /* feature concurrent-rule-eval */
-    uint64_t seed;
     struct storage *storage;
     /* rule_world.ask: of a ruler, whose files say what a partial answer is. NULL: `storage` is asked. */
     bool (*ask)(void *ask_arg, struct arena *a, const struct rule_question *q, struct rule_elements *out, struct err *err);
@@ -27,9 +23,6 @@ struct rules_thread_options {
     const struct api_queries *queries;
     const struct alert_sink *sink;
     struct api_rules *api; /* groups of the API, which are in force beside those of files; NULL: none */
-    struct reload *reload; /* it adds itself as a participant */
-    struct metric_registry *registry;
-    struct loop_metrics *loop_metrics;
 };
 MUST_CHECK struct rules_thread *rules_thread_start(const struct rules_thread_options *options, struct err *err);
 struct rule_list *rules_thread_list(void *rules_thread); /* api_v1.rules */

@@ -10,7 +10,7 @@
 
 struct store_server {
     struct store_server_options o;
-    struct queries *own;
+    struct queries *queries;
     struct grpc_server *grpc;
     struct tls_server_spec spec;
     struct tls_server *tls; /* the gRPC loop's */
@@ -61,7 +61,7 @@ static void handle(void *arg, struct grpc_call *c)
                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : DAY_MS };
     j->server = s;
     j->call = c;
-    queries_submit(s->own ? s->own : s->o.queries, &j->base);
+    queries_submit(s->queries, &j->base);
 }
 
 /* ---- TLS ---- */
@@ -123,7 +123,7 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     struct store_server *s = MEM_NEW(struct store_server);
     s->o = *o;
     const struct queries_options q = { .concurrency = o->concurrency, .thread_name = "store" };
-    bool ok = load_tls(s, err) && (o->queries || queries_start(&q, &s->own, err));
+    bool ok = load_tls(s, err) && queries_start(&q, &s->queries, err);
     const struct grpc_server_options g = { .address = o->address, .handle = handle, .arg = s, .reflect = store_reflect,
                                            .tls = s->tls ? tls : NULL, .loop_metrics = o->loop_metrics };
     if (ok && (s->grpc = grpc_server_start(&g, err)) != NULL) {
@@ -143,9 +143,8 @@ void store_server_stop(struct store_server *s)
         return;
     if (s->grpc)
         grpc_server_stop(s->grpc);
-    queries_stop(s->own);
+    queries_stop(s->queries);
     grpc_server_free(s->grpc);
-    if (s->tls)
-        tls_server_release(s->tls);
+    tls_server_release(s->tls);
     mem_free(s);
 }

@@ -1,4 +1,4 @@
-/* StoreAPI on a gRPC port: calls become jobs of the query threads, where storeapi/serve.h answers them.
+/* StoreAPI on a gRPC port: calls become jobs of query threads of its own, where storeapi/serve.h answers them.
  *
  * Thread: start and stop on main. */
 #ifndef TOCSIN_PROCESS_STORE_SERVER_H
@@ -14,15 +14,14 @@ struct store_server_options {
     struct str cert_file, key_file, client_ca_file, min_tls_version; /* --grpc-server-tls-*; no certificate: plain */
     struct fs *fs;
     struct store_source source;
-    struct queries *queries;                  /* whose threads answer; NULL: threads of its own, `concurrency` of them */
-    size_t concurrency;
+    size_t concurrency;                       /* threads that answer */
     size_t memory_max;                        /* of one answer's labels */
     struct loop_metrics *loop_metrics;
 };
 MUST_CHECK bool store_server_check(const struct store_server_options *o, struct err *err); /* its certificates can be used */
 struct store_server;
 MUST_CHECK struct store_server *store_server_start(const struct store_server_options *o, struct err *err);
-void store_server_stop(struct store_server *s); /* calls under way end; before the pool does. NULL is fine */
+void store_server_stop(struct store_server *s); /* calls under way end. NULL is fine */
 
 /* "1.2", as Thanos's flags write it: HTTP_TLS_12. 0: none of them. */
 int store_tls_version(struct str text);

@@ -14,6 +14,7 @@
 #include "io/http_guard.h"
 #include "io/tls.h"
 #include "io/web_tls.h"
+#include "web/web.h"
 
 #include <stdatomic.h>
 
@@ -184,10 +185,8 @@ void web_access_close(struct web_access *a)
 {
     if (!a)
         return;
-    if (a->guard)
-        http_guard_release(a->guard);
-    if (a->tls)
-        tls_server_release(a->tls);
+    http_guard_release(a->guard);
+    tls_server_release(a->tls);
     buf_deinit(&a->path);
     lock_deinit(&a->lock);
     mem_free(a);
@@ -208,4 +207,17 @@ struct http_guard_hooks web_access_hooks(struct web_access *a)
     if (a->path.n == 0)
         return (struct http_guard_hooks){ 0 };
     return (struct http_guard_hooks){ .arg = a, .guard = hook_guard, .tls = a->tls_enabled ? hook_tls : NULL };
+}
+
+static void finish(struct api_call *c)
+{
+    http_exchange_finish(c->carrier);
+}
+
+void web_access_serve(void *web, struct http_exchange *x)
+{
+    struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
+    c->call = (struct api_call){ .req = &x->request, .res = &x->response, .carrier = x, .finish = finish, .now = clock_wall(),
+                                 .agreed = clock_agreed() };
+    web_handle(web, c);
 }

@@ -262,13 +262,11 @@ static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int6
     sources[n++] = (struct merge_source){ .querier = *out };
     for (size_t i = 0; i < holes_count; i++) {
         const int64_t from = holes[i].mint > mint ? holes[i].mint : mint, upto = holes[i].maxt < maxt ? holes[i].maxt : maxt;
-        const struct config *c = from <= upto ? reload_config(b->reload) : NULL;
-        if (!c)
+        struct labels external;
+        if (from > upto || !reload_external_labels(b->reload, a, &external))
             continue;
         struct old_querier *q = ARENA_NEW(a, struct old_querier);
-        *q = (struct old_querier){ .base = { .ops = &querier_ops, .arena = a, .mint = from, .maxt = upto }, .from = b,
-                                   .external = labels_copy(a, c->global.prometheus.external) };
-        config_release(c);
+        *q = (struct old_querier){ .base = { .ops = &querier_ops, .arena = a, .mint = from, .maxt = upto }, .from = b, .external = external };
         sources[n++] = (struct merge_source){ .querier = &q->base, .optional = true };
     }
     *out = merge_querier(a, sources, n, mint, maxt);
@@ -286,19 +284,9 @@ static bool start_time(struct storage *st, int64_t *t)
 }
 static const struct storage_ops storage_ops = { .querier = open_querier, .appender = open_appender, .start_time = start_time };
 
-struct bucket_reading *bucket_reading_new(struct tsdb *db, const struct store_source *bucket, struct reload *reload)
+struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db, const struct store_source *bucket, struct reload *reload)
 {
-    struct bucket_reading *b = MEM_NEW(struct bucket_reading);
+    struct bucket_reading *b = ARENA_NEW(a, struct bucket_reading);
     *b = (struct bucket_reading){ .base = { &storage_ops }, .db = db, .local = tsdb_storage(db), .bucket = *bucket, .reload = reload };
-    return b;
-}
-
-struct storage *bucket_reading_storage(struct bucket_reading *b)
-{
     return &b->base;
-}
-
-void bucket_reading_free(struct bucket_reading *b)
-{
-    mem_free(b);
 }

@@ -13,10 +13,7 @@
 #include "storeapi/serve.h"
 #include "tsdb/tsdb.h"
 
-struct bucket_reading;
-/* `reload` has the external labels, which say whose blocks are read. */
-struct bucket_reading *bucket_reading_new(struct tsdb *db, const struct store_source *bucket, struct reload *reload);
-struct storage *bucket_reading_storage(struct bucket_reading *b); /* writes go to the one here */
-void bucket_reading_free(struct bucket_reading *b); /* no querier is open; NULL is fine */
+/* `reload` has the external labels, which say whose blocks are read. Writes go to the one here. It lives in the arena. */
+struct storage *bucket_reading_storage(struct arena *a, struct tsdb *db, const struct store_source *bucket, struct reload *reload);
 
 #endif

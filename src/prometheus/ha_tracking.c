@@ -6,7 +6,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/clock_io.h"
-#include "io/thread.h"
+#include "process/loop_thread.h"
 #include "process/mesh_options.h"
 #include "remote/ha_tracker.h"
 
@@ -15,21 +15,16 @@
 #define FILE_BYTES_MAX (16u << 20)
 
 struct ha_tracking {
-    struct ha_tracking_options o;
+    const struct process *process;
     struct buf path;
     struct lock lock; /* guards tracker and changed. Rank: 1 */
     struct ha_tracker *tracker;
     bool changed; /* since it was saved */
 
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct loop_timer save, leave;
-    struct loop_call end;
-    struct mesh_tls tls;
-    struct gossip_io *mesh; /* NULL: the alert half has one, or there is none */
-    struct gossip_stats stats;
-    struct peer_stats peer_stats;
-    struct gossip_io_stats io_stats;
+    struct mesh mesh; /* not open if the alert half has one, or there is none */
     struct ha_tracking_stats {
         struct counter refused, elections;
     } counts;
@@ -47,10 +42,10 @@ static const struct metric_desc metrics[] = {
 static void tell(struct ha_tracking *h, struct str news)
 {
     counter_add_shared(&h->counts.elections, 1);
-    if (h->mesh)
-        (void)gossip_io_broadcast(h->mesh, STR(HA_TRACKING_MESH_KEY), news, false);
-    else if (h->o.tell)
-        h->o.tell(h->o.arg, STR(HA_TRACKING_MESH_KEY), news);
+    if (h->mesh.io)
+        (void)gossip_io_broadcast(h->mesh.io, STR(HA_TRACKING_MESH_KEY), news, false);
+    else if (h->process->alerts.tell)
+        h->process->alerts.tell(h->process->alerts.arg, STR(HA_TRACKING_MESH_KEY), news);
 }
 
 static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now, struct write_verdict *why)
@@ -66,7 +61,7 @@ static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now, 
                 STR_ARG(elected));
     lock_give(&h->lock);
     if (verdict == HA_TOO_MANY)
-        err_set(&why->text, ERR_LIMIT, "too many HA clusters (limit: %lld)", (long long)h->o.options->ha_clusters_max);
+        err_set(&why->text, ERR_LIMIT, "too many HA clusters (limit: %lld)", (long long)h->process->options->ha_clusters_max);
     if (verdict == HA_TOO_LONG)
         err_set(&why->text, ERR_LIMIT, "name of HA cluster or replica is longer than %d bytes", HA_NAME_BYTES_MAX);
     if (verdict == HA_WAIT)
@@ -83,7 +78,7 @@ static bool ask(void *arg, struct str cluster, struct str replica, wall_ms now, 
 void ha_tracking_join(struct ha_tracking *h, struct receiver_options *r)
 {
     static const struct str usual[] = { STR_INIT("__replica__"), STR_INIT("replica") };
-    const struct options *o = h->o.options;
+    const struct options *o = h->process->options;
     r->elect = ask;
     r->elect_arg = h;
     r->refused_keep_ms = o->ha_fill_gap ? o->ha_failover_timeout_ms + 2 * o->ha_update_timeout_ms : 0;
@@ -114,7 +109,7 @@ static void save(void *arg)
     h->changed = false;
     ha_tracker_write(h->tracker, &text);
     lock_give(&h->lock);
-    if (changed && !fs_replace_file(h->o.fs, buf_view(&h->path), buf_view(&text), &err))
+    if (changed && !fs_replace_file(h->process->fs, buf_view(&h->path), buf_view(&text), &err))
         log_error("The HA tracker's elections cannot be kept", LOG_ERR(&err));
     buf_deinit(&text);
 }
@@ -123,7 +118,7 @@ static void load(struct ha_tracking *h)
 {
     struct buf text = { 0 };
     struct err err = { 0 };
-    if ((!fs_read_file(h->o.fs, buf_view(&h->path), FILE_BYTES_MAX, &text, &err) && err.code != ERR_NOT_FOUND) ||
+    if ((!fs_read_file(h->process->fs, buf_view(&h->path), FILE_BYTES_MAX, &text, &err) && err.code != ERR_NOT_FOUND) ||
         !ha_tracker_merge(h->tracker, buf_view(&text), clock_wall_ms(), &err))
         log_warn("The HA tracker's file is damaged: replicas are elected anew", LOG_ERR(&err));
     buf_deinit(&text);
@@ -143,7 +138,7 @@ static void need_state(void *arg, uint64_t tag, bool own)
 {
     struct buf nothing = { 0 };
     (void)own;
-    gossip_io_state_take(((struct ha_tracking *)arg)->mesh, tag, &nothing);
+    gossip_io_state_take(((struct ha_tracking *)arg)->mesh.io, tag, &nothing);
 }
 
 static void view(void *arg, const struct peer_view *v)
@@ -167,53 +162,36 @@ static void left(void *arg)
 static bool open_mesh(struct ha_tracking *h, struct err *err)
 {
     struct gossip_io_options io = gossip_io_options_default();
-    bool ok = mesh_options_fill(h->o.options, h->o.fs, &io, err);
     io.loop = h->loop;
-    io.stats = &h->stats;
-    io.peer_stats = &h->peer_stats;
-    io.io_stats = &h->io_stats;
-    io.mailbox_metrics = h->o.mailbox_metrics;
     io.events = (struct gossip_io_events){ .deliver = deliver, .need_state = need_state, .view = view, .started = started, .left = left,
                                            .arg = h };
-    gossip_stats_init(&h->stats);
-    if (ok)
-        h->mesh = gossip_io_open(&io, err);
-    if (h->mesh)
-        mesh_tls_start(&h->tls, h->o.options, h->o.fs, &io, h->mesh);
-    mesh_options_release(&io);
-    if (!h->mesh)
+    if (!mesh_options_fill(h->process->options, h->process->fs, &io, err) || !mesh_open(&h->mesh, h->process, &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
-    metric_registry_add(h->o.registry, gossip_metrics, gossip_metrics_count, &h->stats, NULL, NULL);
-    metric_registry_add(h->o.registry, peer_metrics, peer_metrics_count, &h->peer_stats, NULL, NULL);
-    gossip_io_start(h->mesh);
+    gossip_io_start(h->mesh.io);
     return true;
 }
 
 /* ---- life ---- */
 
-static void run(void *arg)
-{
-    loop_run(((struct ha_tracking *)arg)->loop);
-}
-
-bool ha_tracking_start(const struct ha_tracking_options *o, struct ha_tracking **out, struct err *err)
+bool ha_tracking_start(const struct process *p, struct ha_tracking **out, struct err *err)
 {
     struct ha_tracking *h = MEM_NEW(struct ha_tracking);
-    const struct options *f = o->options;
-    const int64_t jitter = f->ha_update_jitter_ms > 0 ? (int64_t)(o->seed % (uint64_t)(f->ha_update_jitter_ms + 1)) : 0;
+    const struct options *f = p->options;
+    const int64_t jitter = f->ha_update_jitter_ms > 0 ? (int64_t)(p->seed % (uint64_t)(f->ha_update_jitter_ms + 1)) : 0;
     const struct ha_tracker_config config = { .update_ms = f->ha_update_timeout_ms + jitter, .failover_ms = f->ha_failover_timeout_ms,
                                               .clusters_max = f->ha_clusters_max > 0 ? (size_t)f->ha_clusters_max : SIZE_MAX };
     *out = h;
-    h->o = *o;
+    h->process = p;
     buf_printf(&h->path, "%.*s/ha_tracker", STR_ARG(f->tsdb_path));
     lock_init(&h->lock);
     h->tracker = ha_tracker_new(&config);
-    h->loop = loop_new("ha-tracker", o->loop_metrics);
-    metric_registry_add(o->registry, metrics, ARRAY_LEN(metrics), &h->counts, NULL, NULL);
+    h->loop = loop_new("ha-tracker", p->loop_metrics);
+    metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &h->counts, NULL, NULL);
     load(h);
     h->save = (struct loop_timer){ .fire = save, .arg = h };
     loop_timer_every(h->loop, &h->save, SAVE_MS);
-    return (o->tell || f->cluster_listen_address.n == 0 || open_mesh(h, err)) && thread_start(&h->thread, "ha-tracker", run, h, err);
+    return (p->alerts.tell || f->cluster_listen_address.n == 0 || open_mesh(h, err)) &&
+           loop_thread_start(&h->thread, "ha-tracker", h->loop, err);
 }
 
 static void end(void *arg)
@@ -221,7 +199,7 @@ static void end(void *arg)
     struct ha_tracking *h = arg;
     h->leave = (struct loop_timer){ .fire = left, .arg = h };
     loop_timer_in(h->loop, &h->leave, LEAVE_MS);
-    if (!h->mesh || !gossip_io_leave(h->mesh))
+    if (!h->mesh.io || !gossip_io_leave(h->mesh.io))
         loop_stop(h->loop);
 }
 
@@ -229,20 +207,11 @@ void ha_tracking_stop(struct ha_tracking *h)
 {
     if (!h)
         return;
-    if (h->thread.started) {
-        h->end = (struct loop_call){ .run = end, .arg = h };
-        loop_post(h->loop, &h->end);
-        thread_join(&h->thread);
-        save(h);
-    }
-    loop_timer_stop(h->loop, &h->save);
-    loop_timer_stop(h->loop, &h->leave);
-    mesh_tls_stop(&h->tls);
-    gossip_io_free(h->mesh);
+    loop_thread_stop_by(&h->thread, end, h);
+    save(h);
+    mesh_close(&h->mesh);
     loop_free(h->loop);
     ha_tracker_free(h->tracker);
-    if (h->o.options->cluster_listen_address.n && !h->o.tell)
-        gossip_stats_deinit(&h->stats);
     lock_deinit(&h->lock);
     buf_deinit(&h->path);
     mem_free(h);

@@ -15,19 +15,19 @@
 #include "process/api_queries.h"
 #include "process/api_rules.h"
 #include "process/flag_list.h"
-#include "prometheus/ha_tracking.h"
-#include "prometheus/bucket_reading.h"
-#include "prometheus/feature_list.h"
-#include "prometheus/remote_reading.h"
-#include "prometheus/replica_reading.h"
 #include "process/remote_sending.h"
 #include "process/rules_thread.h"
+#include "process/store_server.h"
+#include "prometheus/bucket_reading.h"
+#include "prometheus/feature_list.h"
+#include "prometheus/ha_tracking.h"
+#include "prometheus/remote_reading.h"
+#include "prometheus/replica_reading.h"
 #include "prometheus/scraping.h"
 #include "prometheus/shipping.h"
 #include "prometheus/store_api.h"
 #include "tsdb/tsdb.h"
 
-#include <stdlib.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -42,6 +42,7 @@ struct prometheus_half_stats {
 
 struct prometheus_half {
     struct prometheus_half_options o;
+    const struct process *process; /* o's */
     struct arena arena;
     struct tsdb *db;
     struct prometheus_half_stats stats;
@@ -56,14 +57,12 @@ struct prometheus_half {
     struct remote_reader *reader;
     struct ha_tracking *pairs;
     struct shipping *shipping;
-    struct bucket_reading *old; /* NULL: no bucket */
     struct replica_reading *replicas; /* NULL: they are not asked */
-    struct store_api *store_api;
+    struct store_api store_api;
     struct loop *loop;
     struct thread thread;
     struct loop_timer timer;
     atomic_bool stopping;
-    struct loop_call stop_call;
 };
 
 static const struct metric_desc metrics[] = {
@@ -102,7 +101,7 @@ static uint64_t disk_bytes(struct str path)
 
 static struct settings settings_of(const struct prometheus_half *p, const struct config *c)
 {
-    const struct options *o = p->o.options;
+    const struct options *o = p->process->options;
     const struct storage_config *st = &c->prometheus.storage;
     const struct tsdb_retention_config *retention = st->tsdb ? st->tsdb->retention : NULL;
     struct settings s = { .out_of_order_ms = st->tsdb ? st->tsdb->out_of_order_time_window_ms : 0 };
@@ -118,7 +117,7 @@ static struct settings settings_of(const struct prometheus_half *p, const struct
     if (disk)
         s.retention_bytes = (uint64_t)((double)disk * s.percentage / 100);
     int64_t exemplars = st->exemplars ? st->exemplars->max_exemplars : EXEMPLARS_DEFAULT;
-    s.exemplars_max = feature_on(p->o.features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0 ? (size_t)exemplars : 0;
+    s.exemplars_max = feature_on(&p->process->features, FEATURE_EXEMPLAR_STORAGE) && exemplars > 0 ? (size_t)exemplars : 0;
     return s;
 }
 
@@ -137,24 +136,22 @@ static uint64_t memory_limit(const struct options *o)
 
 static bool open_store(struct prometheus_half *p, struct err *err)
 {
-    const struct options *o = p->o.options;
-    if (!fs_mkdir_all(p->o.fs, o->tsdb_path, err))
+    const struct options *o = p->process->options;
+    if (!fs_mkdir_all(p->process->fs, o->tsdb_path, err))
         return false;
-    const struct protection_options protection = { .loop = p->o.loop, .fs = p->o.fs, .dir = o->tsdb_path, .limit_bytes = memory_limit(o),
-                                                   .reload = p->o.reload, .registry = p->o.registry, .db = &p->db };
-    p->queries.protection = protection_new(&protection);
+    p->queries.protection = protection_new(p->process, memory_limit(o), &p->db);
     struct settings s = settings_of(p, p->o.config);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     const struct tsdb_options t = {
-        .fs = p->o.fs, .dir = o->tsdb_path, .block_ms = o->agent ? AGENT_KEEP_MS : o->tsdb_min_block_duration_ms,
+        .fs = p->process->fs, .dir = o->tsdb_path, .block_ms = o->agent ? AGENT_KEEP_MS : o->tsdb_min_block_duration_ms,
         .block_max_ms = o->tsdb_max_block_duration_ms, .retention_ms = s.retention_ms, .retention_bytes = s.retention_bytes,
         .out_of_order_ms = s.out_of_order_ms, .exemplars_max = s.exemplars_max,
-        .snapshot_on_shutdown = feature_on(p->o.features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
+        .snapshot_on_shutdown = feature_on(&p->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
         .log_only = o->agent, .no_overlap_compaction = !o->tsdb_allow_overlapping_compaction, .no_lock = o->tsdb_no_lockfile,
         .compression = !o->tsdb_wal_compression ? TSDB_PLAIN
                        : str_eq(o->tsdb_wal_compression_type, STR("zstd")) ? TSDB_ZSTD : TSDB_SNAPPY,
         .wal_segment_bytes = (uint64_t)o->tsdb_wal_segment_bytes,
-        .log_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0, .seed = p->o.seed, .replay = p->o.replay, .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
+        .log_max_bytes = o->remote_log_max_bytes > 0 ? (uint64_t)o->remote_log_max_bytes : 0, .seed = p->process->seed, .replay = p->o.replay, .replay_threads = cpus > 1 ? (unsigned)cpus - 1 : 0,
         .is_held = shipping_holds, .held_arg = p->shipping,
     };
     show_retention(p, &s);
@@ -210,17 +207,10 @@ static void maintain(void *arg)
 static void run(void *arg)
 {
     struct prometheus_half *p = arg;
-    const int64_t every_ms = p->o.options->tsdb_block_reload_ms;
+    const int64_t every_ms = p->process->options->tsdb_block_reload_ms;
     loop_timer_every(p->loop, &p->timer, every_ms > 0 && every_ms < MAINTENANCE_MS ? every_ms : MAINTENANCE_MS);
     maintain(p);
-    if (!atomic_load(&p->stopping))
-        loop_run(p->loop);
-}
-
-static void end_loop(void *arg)
-{
-    struct prometheus_half *p = arg;
-    loop_stop(p->loop);
+    loop_run(p->loop);
 }
 
 /* ---- queries ---- */
@@ -261,9 +251,9 @@ static bool ask_replicas(struct prometheus_half *p, struct err *err)
     arena_init(&a, ARENA_NO_LIMIT);
     storage_status(tsdb_storage(p->db), 0, &a, &head);
     arena_deinit(&a);
-    const struct replica_reading_options o = { .options = p->o.options, .fs = p->o.fs, .inner = p->api.storage, .reload = p->o.reload, .last = head.maxt,
-                                               .now = clock_wall_ms(), .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
-                                               .retention_ms = atomic_load(&p->api.retention_ms), .ask = p->o.ask_alerts, .arg = p->o.ask_arg };
+    const struct replica_reading_options o = { .process = p->process, .inner = p->api.storage, .last = head.maxt, .now = clock_wall_ms(),
+                                               .interval_ms = p->o.config->global.prometheus.scrape.interval_ms,
+                                               .retention_ms = atomic_load(&p->api.retention_ms) };
     if (!replica_reading_start(&o, &p->replicas, err))
         return false;
     if (p->replicas)
@@ -273,26 +263,25 @@ static bool ask_replicas(struct prometheus_half *p, struct err *err)
 
 static bool start_queries(struct prometheus_half *p, struct err *err)
 {
-    const struct options *o = p->o.options;
+    const struct options *o = p->process->options;
     p->api.local = tsdb_storage(p->db);
     struct store_source bucket;
-    if (shipping_source(p->shipping, &bucket))
-        p->old = bucket_reading_new(p->db, &bucket, p->o.reload);
-    p->reader = remote_reading_start(o, p->old ? bucket_reading_storage(p->old) : p->api.local, p->o.reload);
+    const bool has_bucket = shipping_source(p->shipping, &bucket);
+    p->reader = remote_reading_start(p->process, has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload) : p->api.local);
     p->api.storage = remote_reader_storage(p->reader);
     p->api.read_samples_max = o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
     p->api.read_frame_bytes = o->remote_read_max_bytes_in_frame > 0 ? (size_t)o->remote_read_max_bytes_in_frame : 0;
-    p->api.features = prometheus_promql_features(p->o.features);
-    p->api.features_json = feature_list_json(&p->arena, o, p->o.features, p->api.features);
+    p->api.features = prometheus_promql_features(&p->process->features);
+    p->api.features_json = feature_list_json(&p->arena, o, &p->process->features, p->api.features);
     p->api.lookback_ms = o->query_lookback_delta_ms;
     p->api.timeout_ms = o->query_timeout_ms;
-    p->api.budget.max_bytes = queries_memory(p->o.fs, memory_limit(o));
+    p->api.budget.max_bytes = queries_memory(p->process->fs, memory_limit(o));
     p->api.samples_max = o->query_max_samples > 0 ? (size_t)o->query_max_samples : 0;
     atomic_store(&p->api.interval_ms, p->o.config->global.prometheus.evaluation_interval_ms);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     const struct queries_options q = { .concurrency = o->query_max_concurrency > 0 ? (size_t)o->query_max_concurrency : 1,
-                                       .rule_threads = cpus > 2 ? (size_t)cpus : 2, .registry = p->o.registry };
-    p->queries.log = query_log_new(p->o.fs, o->tsdb_path, q.concurrency, p->o.registry);
+                                       .rule_threads = cpus > 2 ? (size_t)cpus : 2, .registry = p->process->registry };
+    p->queries.log = query_log_new(p->process->fs, o->tsdb_path, q.concurrency, p->process->registry);
     p->api.run = api_queries_run;
     p->api.run_arg = &p->queries;
     const struct queries_options w = { .concurrency = cpus > 2 ? (size_t)cpus : 2, .thread_name = "remote-write" };
@@ -311,11 +300,9 @@ static void alertmanagers(void *arg, struct arena *a, struct forward_places *out
 
 static bool open_api_rules(struct prometheus_half *p, struct err *err)
 {
-    const struct api_rules_options o = { .options = p->o.options, .fs = p->o.fs, .features = p->api.features, .reload = p->o.reload,
-                                         .loop_metrics = p->o.loop_metrics, .tell = p->o.tell_mesh, .arg = p->o.tell_arg };
-    if (o.options->ruler_path.n == 0 || o.options->agent)
+    if (p->process->options->ruler_path.n == 0 || p->process->options->agent)
         return true;
-    if (!api_rules_start(&o, &p->api_rules, err))
+    if (!api_rules_start(p->process, p->api.features, &p->api_rules, err))
         return false;
     p->api.client_rules = api_rules_ask;
     p->api.client_rules_arg = p->api_rules;
@@ -324,21 +311,13 @@ static bool open_api_rules(struct prometheus_half *p, struct err *err)
 
 static bool start_rules(struct prometheus_half *p, struct err *err)
 {
-    const struct prometheus_half_options *o = &p->o;
-    p->discovery = discovery_stats_new(o->registry);
-    const struct alert_delivery_options delivery = {
-        .options = o->options, .fs = o->fs, .reload = o->reload, .registry = o->registry, .discovery_stats = p->discovery,
-        .loop_metrics = o->loop_metrics, .mailbox_metrics = o->mailbox_metrics, .ask = o->ask_alerts, .arg = o->ask_arg,
-        .source = o->alert_source,
-    };
-    p->delivery = alert_delivery_start(&delivery, err);
+    p->discovery = discovery_stats_new(p->process->registry);
+    p->delivery = alert_delivery_start(p->process, p->discovery, err);
     if (!p->delivery || !open_api_rules(p, err))
         return false;
     const struct rules_thread_options rules = {
-        .options = o->options, .fs = o->fs, .external_url = o->external_url, .features = p->api.features, .seed = o->seed,
-        .concurrent = feature_on(o->features, FEATURE_CONCURRENT_RULE_EVAL),
-        .storage = remote_reader_storage(p->reader), .queries = &p->queries, .sink = alert_delivery_sink(p->delivery), .reload = o->reload,
-        .registry = o->registry, .loop_metrics = o->loop_metrics, .api = p->api_rules,
+        .process = p->process, .features = p->api.features, .concurrent = feature_on(&p->process->features, FEATURE_CONCURRENT_RULE_EVAL),
+        .storage = remote_reader_storage(p->reader), .queries = &p->queries, .sink = alert_delivery_sink(p->delivery), .api = p->api_rules,
     };
     p->rules = rules_thread_start(&rules, err);
     p->api.rules = rules_thread_list;
@@ -352,13 +331,13 @@ static bool start_rules(struct prometheus_half *p, struct err *err)
 
 static void describe_outside(struct prometheus_half *p)
 {
-    const struct str_list *own = &p->o.options->web_listen_addresses;
+    const struct str_list *own = &p->process->options->web_listen_addresses;
     struct str address = own->n ? own->v[0] : STR(":9090");
     struct http_url outside;
     struct err ignored;
     p->api.pools = scraping_pools(p->scraping);
     p->api.own_port = str_from(address, str_rfind_byte(address, ':') + 1);
-    if (http_url_parse(&p->arena, p->o.external_url, &outside, &ignored)) {
+    if (http_url_parse(&p->arena, p->process->external_url, &outside, &ignored)) {
         p->api.external_scheme = outside.scheme;
         p->api.external_host = outside.host;
     }
@@ -366,13 +345,7 @@ static void describe_outside(struct prometheus_half *p)
 
 static bool start_scraping(struct prometheus_half *p, struct err *err)
 {
-    const struct scraping_options o = {
-        .options = p->o.options, .storage = tsdb_storage(p->db), .fs = p->o.fs, .seed = p->o.seed, .hostname = p->o.hostname,
-        .registry = p->o.registry, .loop_metrics = p->o.loop_metrics, .mailbox_metrics = p->o.mailbox_metrics,
-        .reload = p->o.reload, .discovery_stats = p->discovery,
-        .type_and_unit = feature_on(p->o.features, FEATURE_TYPE_AND_UNIT_LABELS),
-    };
-    if (!scraping_start(&o, &p->scraping, err))
+    if (!scraping_start(p->process, tsdb_storage(p->db), p->discovery, &p->scraping, err))
         return false;
     remote_sending_targets(p->sending, scraping_pools(p->scraping));
     describe_outside(p);
@@ -386,15 +359,12 @@ static bool is_on_disk(void *db, struct err *err)
 
 static bool start_receiving(struct prometheus_half *p, struct err *err)
 {
-    struct receiver_options r = { .storage = p->api.local, .registry = p->o.registry, .seed = p->o.seed,
+    struct receiver_options r = { .storage = p->api.local, .registry = p->process->registry, .seed = p->process->seed,
                                   .is_on_disk = is_on_disk, .disk_arg = p->db,
-                                  .type_and_unit = feature_on(p->o.features, FEATURE_TYPE_AND_UNIT_LABELS),
-                                  .start_zeros = feature_on(p->o.features, FEATURE_START_ZEROS) };
-    const struct ha_tracking_options h = { .options = p->o.options, .fs = p->o.fs, .registry = p->o.registry, .seed = p->o.seed,
-                                           .loop_metrics = p->o.loop_metrics, .mailbox_metrics = p->o.mailbox_metrics,
-                                           .tell = p->o.tell_mesh, .arg = p->o.tell_arg };
-    if (p->o.options->ha_enable) {
-        if (!ha_tracking_start(&h, &p->pairs, err))
+                                  .type_and_unit = feature_on(&p->process->features, FEATURE_TYPE_AND_UNIT_LABELS),
+                                  .start_zeros = feature_on(&p->process->features, FEATURE_START_ZEROS) };
+    if (p->process->options->ha_enable) {
+        if (!ha_tracking_start(p->process, &p->pairs, err))
             return false;
         ha_tracking_join(p->pairs, &r);
     }
@@ -413,24 +383,10 @@ void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str
         api_rules_heard(p->api_rules, bytes);
 }
 
-static bool start_sending(struct prometheus_half *p, struct err *err)
-{
-    const struct remote_sending_options o = { .options = p->o.options, .db = p->db, .fs = p->o.fs, .registry = p->o.registry,
-                                              .loop_metrics = p->o.loop_metrics, .reload = p->o.reload };
-    return remote_sending_start(&o, &p->sending, err);
-}
-
-static bool open_shipping(struct prometheus_half *p, struct err *err)
-{
-    const struct shipping_options o = { .options = p->o.options, .fs = p->o.fs, .registry = p->o.registry, .reload = p->o.reload };
-    return shipping_open(&o, &p->shipping, err);
-}
-
 static bool start_store_api(struct prometheus_half *p, struct err *err)
 {
-    const struct store_api_options o = { .options = p->o.options, .api = &p->api, .fs = p->o.fs, .reload = p->o.reload,
-                                         .loop_metrics = p->o.loop_metrics, .protection = p->queries.protection };
-    return store_api_start(&o, &p->store_api, err);
+    p->store_api = (struct store_api){ .process = p->process, .api = &p->api, .protection = p->queries.protection };
+    return store_api_start(&p->store_api, err);
 }
 
 struct api_v1 *prometheus_half_api(struct prometheus_half *p)
@@ -446,7 +402,7 @@ static void describe_flags(struct prometheus_half *p)
     static const struct str address = STR_INIT("0.0.0.0:9090"),
                             messages[] = { STR_INIT("prometheus.WriteRequest"), STR_INIT("io.prometheus.write.v2.Request") };
     const struct settings s = settings_of(p, p->o.config);
-    struct options o = *p->o.options;
+    struct options o = *p->process->options;
     o.tsdb_retention_ms = s.retention_ms;
     o.tsdb_retention_bytes = s.size_bytes;
     o.web_route_prefix = p->o.route_prefix.n ? p->o.route_prefix : STR("/");
@@ -462,19 +418,19 @@ static void describe_flags(struct prometheus_half *p)
 static void describe_server(struct prometheus_half *p)
 {
     char cwd[4096];
-    p->api.registry = p->o.registry;
+    p->api.registry = p->process->registry;
     p->api.replay = p->o.replay;
     describe_flags(p);
-    p->api.receive_enabled = p->o.options->web_enable_remote_write_receiver;
-    p->api.otlp_enabled = p->o.options->web_enable_otlp_receiver;
-    p->api.otlp_delta = feature_on(p->o.features, FEATURE_OTLP_NATIVE_DELTA);
-    p->api.receive_messages = p->o.options->web_remote_write_messages;
-    p->api.is_agent = p->o.options->agent;
-    p->api.admin_enabled = p->o.options->web_enable_admin_api;
+    p->api.receive_enabled = p->process->options->web_enable_remote_write_receiver;
+    p->api.otlp_enabled = p->process->options->web_enable_otlp_receiver;
+    p->api.otlp_delta = feature_on(&p->process->features, FEATURE_OTLP_NATIVE_DELTA);
+    p->api.receive_messages = p->process->options->web_remote_write_messages;
+    p->api.is_agent = p->process->options->agent;
+    p->api.admin_enabled = p->process->options->web_enable_admin_api;
     p->api.version = STR("3.14.0");
     p->api.revision = STR("tocsin-" TOCSIN_VERSION);
     p->api.cwd = getcwd(cwd, sizeof cwd) ? arena_str(&p->arena, str_c(cwd)) : STR_EMPTY;
-    p->api.hostname = p->o.hostname;
+    p->api.hostname = p->process->hostname;
     p->api.started = p->o.started;
 }
 
@@ -489,33 +445,39 @@ bool prometheus_half_check(const struct options *o, struct fs *fs, struct err *e
 {
     struct regex *origins = NULL;
     bool ok = allow_origins(o, &origins, err) && store_api_check(o, fs, err);
-    if (origins)
-        regex_release(origins);
+    regex_release(origins);
     if (ok && o->query_replica_labels.n && (o->grpc_address.n == 0 || o->grpc_cert_file.n))
         return err_set(err, ERR_INVALID, "--query.replica-label: replicas are asked at the port of --grpc-address, which has to be given, and without TLS");
     return ok;
+}
+
+static bool start(struct prometheus_half *p, struct err *err)
+{
+    if (!shipping_open(p->process, &p->shipping, err))
+        return false;
+    if (!open_store(p, err))
+        return err_wrap(err, "opening storage failed");
+    tsdb_register_metrics(p->db, p->process->registry);
+    metric_registry_add(p->process->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
+    gauge_set(&p->stats.build_info, 1);
+    if (!allow_origins(p->process->options, &p->api.cors_origin, err) || !start_queries(p, err) || !thread_start(&p->thread, "tsdb", run, p, err))
+        return false;
+    reload_add(p->process->reload, &(struct reload_participant){ .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
+    return start_receiving(p, err) && remote_sending_start(p->process, p->db, &p->sending, err) && start_rules(p, err) &&
+           start_scraping(p, err) && shipping_start(p->shipping, err) && start_store_api(p, err);
 }
 
 struct prometheus_half *prometheus_half_start(const struct prometheus_half_options *options, struct err *err)
 {
     struct prometheus_half *p = MEM_NEW(struct prometheus_half);
     p->o = *options;
+    p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
     describe_server(p);
-    p->loop = loop_new("tsdb", options->loop_metrics);
+    p->loop = loop_new("tsdb", p->process->loop_metrics);
     p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
-    if (open_shipping(p, err) && (open_store(p, err) || err_wrap(err, "opening storage failed"))) {
-        tsdb_register_metrics(p->db, options->registry);
-        metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &p->stats, NULL, NULL);
-        gauge_set(&p->stats.build_info, 1);
-        if (allow_origins(options->options, &p->api.cors_origin, err) && start_queries(p, err) && thread_start(&p->thread, "tsdb", run, p, err)) {
-            const struct reload_participant participant = { .arg = p, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended };
-            reload_add(options->reload, &participant);
-            if (start_receiving(p, err) && start_sending(p, err) && start_rules(p, err) && start_scraping(p, err) &&
-                shipping_start(p->shipping, err) && start_store_api(p, err))
-                return p;
-        }
-    }
+    if (start(p, err))
+        return p;
     prometheus_half_stop(p);
     return NULL;
 }
@@ -538,13 +500,10 @@ void prometheus_half_stop(struct prometheus_half *p)
         return;
     prometheus_half_quiesce(p, 0);
     atomic_store(&p->stopping, true);
-    store_api_stop(p->store_api);
+    store_server_stop(p->store_api.server);
     shipping_stop(p->shipping);
-    if (p->thread.started) {
-        p->stop_call = (struct loop_call){ .run = end_loop, .arg = p };
-        loop_post(p->loop, &p->stop_call);
-        thread_join(&p->thread);
-    }
+    loop_stop(p->loop);
+    thread_join(&p->thread);
     for (size_t i = 0; i < ARRAY_LEN(p->queries.pools); i++)
         queries_stop(p->queries.pools[i]);
     receiver_free(p->api.receiver);
@@ -552,20 +511,17 @@ void prometheus_half_stop(struct prometheus_half *p)
     api_rules_free(p->api_rules);
     replica_reading_stop(p->replicas);
     remote_reader_free(p->reader);
-    bucket_reading_free(p->old);
     query_log_free(p->queries.log);
     if (p->sending)
         remote_sending_targets(p->sending, NULL);
     scraping_stop(p->scraping);
     remote_sending_stop(p->sending);
     discovery_stats_free(p->discovery);
-    if (p->db)
-        tsdb_close(p->db);
+    tsdb_close(p->db);
     protection_free(p->queries.protection);
     shipping_free(p->shipping);
     loop_free(p->loop);
-    if (p->api.cors_origin)
-        regex_release(p->api.cors_origin);
+    regex_release(p->api.cors_origin);
     arena_deinit(&p->arena);
     mem_free(p);
 }

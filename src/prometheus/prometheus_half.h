@@ -11,6 +11,7 @@
 #include "config/config.h"
 #include "process/features.h"
 #include "process/options.h"
+#include "process/process.h"
 #include "process/reload.h"
 
 unsigned prometheus_promql_features(const struct features *f); /* enum promql_features */
@@ -20,24 +21,10 @@ MUST_CHECK bool prometheus_half_check(const struct options *o, struct fs *fs, st
 
 struct prometheus_half;
 struct prometheus_half_options {
-    const struct options *options;
-    const struct features *features;
-    void (*tell_mesh)(void *arg, struct str key, struct str bytes); /* to the other replicas, by the alert half's mesh; NULL: it has none */
-    void *tell_arg;
-    const struct config *config;
-    struct fs *fs;
-    struct loop *loop; /* main's */
-    uint64_t seed;
-    struct str hostname, external_url;
-    struct str route_prefix; /* "/a"; empty: none */
+    const struct process *process;
+    const struct config *config; /* the first; during the start only */
+    struct str route_prefix;     /* "/a"; empty: none */
     struct wire_time started;
-    struct metric_registry *registry;
-    struct loop_metrics *loop_metrics;
-    struct mailbox_metrics *mailbox_metrics;
-    void (*ask_alerts)(void *arg, struct api_ask *q); /* the alert half of this process; NULL: none */
-    void *ask_arg;
-    uint64_t alert_source; /* alert_half_source() */
-    struct reload *reload; /* it adds itself as a participant */
     struct storage_opening *replay; /* how far opening has come */
 };
 /* Opens the store (replay and repair included) and starts the threads. The flags are checked. */

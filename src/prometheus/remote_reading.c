@@ -7,16 +7,6 @@
 #include "io/http_client.h"
 #include "io/tls.h"
 
-static void retain(void *config)
-{
-    config_retain(config);
-}
-
-static void release(void *config)
-{
-    config_release(config);
-}
-
 bool remote_reading_check(const struct config *c, struct err *err)
 {
     for (size_t i = 0; i < c->prometheus.remote_read_count; i++)
@@ -33,12 +23,11 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     reload_committed(rc);
 }
 
-struct remote_reader *remote_reading_start(const struct options *o, struct storage *local, struct reload *reload)
+struct remote_reader *remote_reading_start(const struct process *p, struct storage *local)
 {
     struct remote_reader *r = remote_reader_new(&(struct remote_reader_options){
-        .local = local, .margin_ms = 2 * o->tsdb_min_block_duration_ms, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-        .retain = retain, .release = release });
-    const struct reload_participant participant = { .arg = r, .check = remote_reading_check, .commit = commit };
-    reload_add(reload, &participant);
+        .local = local, .margin_ms = 2 * p->options->tsdb_min_block_duration_ms, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .retain = config_owner_retain, .release = config_owner_release });
+    reload_add(p->reload, &(struct reload_participant){ .arg = r, .check = remote_reading_check, .commit = commit });
     return r;
 }

@@ -9,6 +9,7 @@
 #include "storage/merge.h"
 
 #include <pthread.h>
+#include <semaphore.h>
 
 #define PERIODS_MAX     64
 #define FILE_BYTES_MAX  65536
@@ -32,17 +33,12 @@ struct replica_reading {
 
 /* ---- when this server was away ---- */
 
-static struct str away_path(struct arena *a, const struct replica_reading *r)
-{
-    return arena_printf(a, "%.*s/away", STR_ARG(r->o.options->tsdb_path));
-}
-
 static void read_away(struct replica_reading *r, struct str path, int64_t oldest)
 {
     struct buf text = { 0 };
     struct err ignored; /* there is none yet */
     struct str rest, line, from;
-    if (!fs_read_file(r->o.fs, path, FILE_BYTES_MAX, &text, &ignored))
+    if (!fs_read_file(r->o.process->fs, path, FILE_BYTES_MAX, &text, &ignored))
         buf_reset(&text);
     rest = buf_view(&text);
     while (r->away_count < PERIODS_MAX && str_split(&rest, '\n', &line)) {
@@ -72,14 +68,14 @@ static void note_away(struct replica_reading *r)
     struct buf text = { 0 };
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct str path = away_path(&a, r);
+    struct str path = arena_printf(&a, "%.*s/away", STR_ARG(r->o.process->options->tsdb_path));
     read_away(r, path, oldest);
     bool is_long = r->o.last < r->o.now - 2 * r->o.interval_ms;
     if (is_long) /* by its end each target has been scraped */
         add_away(r, (struct period){ r->o.last > oldest ? r->o.last : oldest, r->o.now + r->o.interval_ms });
     for (size_t i = 0; i < r->away_count; i++)
         buf_printf(&text, "%lld %lld\n", (long long)r->away[i].from, (long long)r->away[i].to);
-    if (is_long && !fs_replace_file(r->o.fs, path, buf_view(&text), &err))
+    if (is_long && !fs_replace_file(r->o.process->fs, path, buf_view(&text), &err))
         log_warn("when this server was away is forgotten with the next start", LOG_ERR(&err));
     buf_deinit(&text);
     arena_deinit(&a);
@@ -87,43 +83,31 @@ static void note_away(struct replica_reading *r)
 
 /* ---- who the replicas are ---- */
 
-struct asking {
-    struct api_ask ask;
-    pthread_mutex_t lock; /* guards answered. Rank: 2 */
-    pthread_cond_t change;
-    bool answered;
-};
-
 static void answered(struct api_ask *q)
 {
-    struct asking *s = container_of(q, struct asking, ask);
-    pthread_mutex_lock(&s->lock);
-    s->answered = true;
-    pthread_cond_signal(&s->change);
-    pthread_mutex_unlock(&s->lock);
+    sem_post(q->user);
 }
 
 /* The hosts of whoever is or should be there, with our port, in the arena. */
 static void find_replicas(void *arg, struct arena *a, struct str_list *out)
 {
     struct replica_reading *r = arg;
-    struct asking s = { .ask = { .what = API_NODES, .done = answered, .arena = a, .now = clock_wall() }, .lock = PTHREAD_MUTEX_INITIALIZER,
-                        .change = PTHREAD_COND_INITIALIZER };
+    sem_t is_answered;
+    struct api_ask ask = { .what = API_NODES, .done = answered, .user = &is_answered, .arena = a, .now = clock_wall() };
     *out = (struct str_list){ 0 };
+    sem_init(&is_answered, 0, 0);
     pthread_mutex_lock(&r->lock);
     if (!r->has_ended) {
-        r->o.ask(r->o.arg, &s.ask);
-        pthread_mutex_lock(&s.lock);
-        while (!s.answered)
-            pthread_cond_wait(&s.change, &s.lock);
-        pthread_mutex_unlock(&s.lock);
+        r->o.process->alerts.ask(r->o.process->alerts.arg, &ask);
+        while (sem_wait(&is_answered) != 0)
+            continue;
     }
     pthread_mutex_unlock(&r->lock);
-    if (!s.ask.ok)
+    if (!ask.ok)
         return;
-    struct str *v = arena_alloc_array(a, s.ask.nodes_count, sizeof *v);
-    for (size_t i = 0; i < s.ask.nodes_count; i++) {
-        const struct api_node *n = &s.ask.nodes[i];
+    struct str *v = arena_alloc_array(a, ask.nodes_count, sizeof *v);
+    for (size_t i = 0; i < ask.nodes_count; i++) {
+        const struct api_node *n = &ask.nodes[i];
         if (!n->self && n->tocsin)
             v[out->n++] = arena_printf(a, "%.*s:%.*s", STR_ARG(str_sub(n->address, 0, str_rfind_byte(n->address, ':'))), STR_ARG(r->port));
     }
@@ -131,15 +115,6 @@ static void find_replicas(void *arg, struct arena *a, struct str_list *out)
 }
 
 /* ---- their samples, as if they were here ---- */
-
-struct replica_querier {
-    struct querier base, *inner;
-};
-
-static struct replica_querier *querier_of(const struct querier *q)
-{
-    return (struct replica_querier *)(void *)((char *)(uintptr_t)q - offsetof(struct replica_querier, base));
-}
 
 /* Replicas have the same external labels, but for those that tell them apart. */
 static struct matchers *replicas_of(struct arena *a, struct labels external, struct str_list replica_labels)
@@ -155,45 +130,13 @@ static struct matchers *replicas_of(struct arena *a, struct labels external, str
     return ms;
 }
 
-static bool select_there(struct querier *base, const struct matchers *ms, const struct select_hints *hints, struct series_set **set, struct err *err)
-{
-    struct select_hints plain = hints ? *hints : (struct select_hints){ 0 };
-    plain.function = STR_EMPTY; /* else counters of several would be made to go on, and fall back where ours do */
-    return querier_select(querier_of(base)->inner, ms, &plain, set, err);
-}
-
-static bool values_there(struct querier *base, struct str name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
-{
-    return querier_label_values(querier_of(base)->inner, name, ms, limit, out, err);
-}
-
-static bool names_there(struct querier *base, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
-{
-    return querier_label_names(querier_of(base)->inner, ms, limit, out, err);
-}
-
-static struct strs warnings_there(const struct querier *q)
-{
-    return querier_warnings(querier_of(q)->inner);
-}
-
-static void close_there(struct querier *q)
-{
-    querier_close(querier_of(q)->inner);
-}
-static const struct querier_ops querier_ops = { .select = select_there, .label_values = values_there, .label_names = names_there, .warnings = warnings_there,
-                                                .close = close_there };
-
 static bool open_there(struct replica_reading *r, struct arena *a, struct labels external, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
 {
     static const struct str as_stored = STR_INIT(STORE_API_AS_STORED);
-    struct replica_querier *q = ARENA_NEW(a, struct replica_querier);
-    struct view_options *o = ARENA_NEW(a, struct view_options);
-    *o = (struct view_options){ .replica_labels = { &as_stored, 1 }, .dedup = true, .partial = true,
-                                .external = replicas_of(a, external, r->o.options->query_replica_labels) };
-    *q = (struct replica_querier){ .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt } };
-    *out = &q->base;
-    return storage_querier(view_storage(&r->view, a, o), a, mint, maxt, &q->inner, err);
+    /* Only samples: else counters of several would be made to go on, and fall back where ours do. */
+    const struct view_options o = { .replica_labels = { &as_stored, 1 }, .dedup = true, .partial = true, .only_samples = true,
+                                    .external = replicas_of(a, external, r->o.process->options->query_replica_labels) };
+    return storage_querier(view_storage(&r->view, a, &o), a, mint, maxt, out, err);
 }
 
 /* ---- the storage ---- */
@@ -207,20 +150,17 @@ static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int6
 {
     struct replica_reading *r = reading_of(st);
     struct merge_source sources[1 + PERIODS_MAX];
+    struct labels external = { 0 };
     struct err ignored;
     size_t n = 1;
-    if (!storage_querier(r->o.inner, a, mint, maxt, &sources[0].querier, err))
+    if (!storage_querier(r->o.inner, a, mint, maxt, out, err))
         return false;
-    sources[0].optional = false;
-    sources[0].apart_ms = 0;
-    const struct config *c = r->away_count ? reload_config(r->o.reload) : NULL;
-    struct labels external = c ? labels_copy(a, c->global.prometheus.external) : (struct labels){ 0 };
-    if (c)
-        config_release(c);
+    sources[0] = (struct merge_source){ .querier = *out };
+    if (r->away_count)
+        reload_external_labels(r->o.process->reload, a, &external);
     for (size_t i = 0; external.n && i < r->away_count; i++) {
         int64_t from = r->away[i].from > mint ? r->away[i].from : mint, to = r->away[i].to < maxt ? r->away[i].to : maxt;
-        sources[n].optional = true;
-        sources[n].apart_ms = r->o.interval_ms / 2;
+        sources[n] = (struct merge_source){ .optional = true, .apart_ms = r->o.interval_ms / 2 };
         n += from <= to && open_there(r, a, external, from, to, &sources[n].querier, &ignored);
     }
     *out = merge_querier(a, sources, n, mint, maxt);
@@ -247,11 +187,11 @@ struct storage *replica_reading_storage(struct replica_reading *r)
 
 bool replica_reading_start(const struct replica_reading_options *o, struct replica_reading **out, struct err *err)
 {
-    const struct options *flags = o->options;
+    const struct options *flags = o->process->options;
     *out = NULL;
     if (flags->query_replica_labels.n == 0)
         return true;
-    if (!o->ask) {
+    if (!o->process->alerts.ask) {
         log_warn("--query.replica-label has no effect: replicas are found by the mesh of the alert half, which does not run (no `route`)");
         return true;
     }

@@ -10,23 +10,16 @@
 #ifndef TOCSIN_PROMETHEUS_REPLICA_READING_H
 #define TOCSIN_PROMETHEUS_REPLICA_READING_H
 
-#include "api/backend.h"
-#include "base/fs.h"
-#include "process/options.h"
-#include "process/reload.h"
+#include "process/process.h"
 #include "storage/storage.h"
 
 struct replica_reading;
 struct replica_reading_options {
-    const struct options *options;
-    struct fs *fs;
+    const struct process *process;
     struct storage *inner;
-    struct reload *reload; /* whose configuration has the external labels */
     wall_ms last, now;     /* the last sample in the store (INT64_MIN: none), and now */
     int64_t interval_ms;   /* of scrapes */
     int64_t retention_ms;  /* what is older is not missed; 0: nothing is too old */
-    void (*ask)(void *arg, struct api_ask *q); /* the alert half */
-    void *arg;
 };
 /* *out is NULL if no label is named, or there is no alert half. */
 MUST_CHECK bool replica_reading_start(const struct replica_reading_options *o, struct replica_reading **out, struct err *err);

@@ -8,8 +8,8 @@
 #include "base/version.h"
 #include "discovery/discovery.h"
 #include "io/clock_io.h"
-#include "io/thread.h"
 #include "json/writer.h"
+#include "process/loop_thread.h"
 #include "scrape/scrape_io.h"
 
 #define USER_AGENT STR("Prometheus/" VERSION_OF_PROMETHEUS)
@@ -24,13 +24,12 @@ struct failure_logs {
 };
 
 struct scraping {
-    struct scraping_options o;
+    struct fs *fs;
     struct scrape_stats stats;
     struct loop *loop;
-    struct thread thread;
+    struct loop_thread thread;
     struct scraper *scraper;
     struct discovery *discovery;
-    struct loop_call end;
     struct lock logs_lock; /* guards the files of failed scrapes; taken alone */
     struct failure_logs logs;
 };
@@ -94,7 +93,7 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
     buf_byte(&line, '\n');
     lock_take(&s->logs_lock);
     const struct failure_log *l = log_at(s->logs, job->failure_log_file);
-    if (l && !s->o.fs->write(s->o.fs, l->file, 0, line.p, line.n, &err))
+    if (l && !s->fs->write(s->fs, l->file, 0, line.p, line.n, &err))
         log_error("Cannot write to the log of failed scrapes", LOG_STR("file", l->path), LOG_ERR(&err));
     lock_give(&s->logs_lock);
     buf_deinit(&line);
@@ -102,16 +101,6 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
 }
 
 /* ---- configurations ---- */
-
-static void keep_config(void *config)
-{
-    config_retain(config);
-}
-
-static void let_config_go(void *config)
-{
-    config_release(config);
-}
 
 static void discovered(void *arg, struct str job, const struct target_set *set)
 {
@@ -139,12 +128,12 @@ static void apply(void *arg)
     for (size_t i = 0; i < p->jobs_count; i++) {
         const struct scrape_config *job = p->jobs[i];
         config_retain(c);
-        jobs[i] = scrape_job_new(job, owner, let_config_go);
-        consumers[i] = (struct discovery_consumer){ .name = job->job_name, .configs = &job->discovery, .retain = keep_config,
-                                                    .release = let_config_go, .owner = owner };
+        jobs[i] = scrape_job_new(job, owner, config_owner_release);
+        consumers[i] = (struct discovery_consumer){ .name = job->job_name, .configs = &job->discovery, .retain = config_owner_retain,
+                                                    .release = config_owner_release, .owner = owner };
     }
     lock_take(&s->logs_lock);
-    close_logs(s->o.fs, s->logs);
+    close_logs(s->fs, s->logs);
     s->logs = ch->logs;
     lock_give(&s->logs_lock);
     scrape_pools_apply(scraper_pools(s->scraper), jobs, p->jobs_count);
@@ -169,7 +158,7 @@ static bool prepare(void *arg, const struct config *c, void **prepared, struct e
 {
     struct scraping *s = arg;
     struct failure_logs logs;
-    if (!open_logs(s->o.fs, c, &logs, err))
+    if (!open_logs(s->fs, c, &logs, err))
         return false;
     struct change *ch = MEM_NEW(struct change);
     *ch = (struct change){ .s = s, .logs = logs, .call = { .run = apply, .arg = ch } };
@@ -180,7 +169,7 @@ static bool prepare(void *arg, const struct config *c, void **prepared, struct e
 static void drop(void *arg, void *prepared)
 {
     struct change *ch = prepared;
-    close_logs(((struct scraping *)arg)->o.fs, ch->logs);
+    close_logs(((struct scraping *)arg)->fs, ch->logs);
     mem_free(ch);
 }
 
@@ -194,57 +183,37 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 
 /* ---- life ---- */
 
-static void run(void *arg)
-{
-    struct scraping *s = arg;
-    loop_run(s->loop);
-    discovery_free(s->discovery);
-}
-
-static void end_loop(void *arg)
-{
-    loop_stop(((struct scraping *)arg)->loop);
-}
-
 static void collect(void *stats, void *arg)
 {
     struct scraping *s = arg;
     scrape_pools_collect(scraper_pools(s->scraper), stats);
 }
 
-bool scraping_start(const struct scraping_options *options, struct scraping **out, struct err *err)
+bool scraping_start(const struct process *p, struct storage *storage, struct discovery_stats *stats, struct scraping **out,
+                    struct err *err)
 {
-    const struct options *o = options->options;
-    struct scraping *s = MEM_NEW(struct scraping);
-    s->o = *options;
+    const struct options *o = p->options;
+    struct scraping *s = *out = MEM_NEW(struct scraping);
+    s->fs = p->fs;
     lock_init(&s->logs_lock);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &s->stats);
-    s->loop = loop_new("targets", options->loop_metrics);
-    s->end = (struct loop_call){ .run = end_loop, .arg = s };
+    s->loop = loop_new("targets", p->loop_metrics);
     const struct scraper_options scraper = {
-        .storage = options->storage, .stats = &s->stats, .loop_metrics = options->loop_metrics,
-        .mailbox_metrics = options->mailbox_metrics, .user_agent = USER_AGENT, .type_and_unit = options->type_and_unit,
-        .tolerance_ms = o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1, .seed = options->seed,
-        .offset_seed = str_hash(options->hostname, 0), .failed = scrape_failed, .arg = s,
+        .storage = storage, .stats = &s->stats, .loop_metrics = p->loop_metrics, .mailbox_metrics = p->mailbox_metrics,
+        .user_agent = USER_AGENT, .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        .tolerance_ms = o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1, .seed = p->seed,
+        .offset_seed = str_hash(p->hostname, 0), .failed = scrape_failed, .arg = s,
     };
     const struct discovery_options discovery = {
-        .loop = s->loop, .fs = options->fs, .user_agent = USER_AGENT, .stats = options->discovery_stats, .purpose = "scrape",
+        .loop = s->loop, .fs = p->fs, .user_agent = USER_AGENT, .stats = stats, .purpose = "scrape",
         .settle_ms = o->scrape_discovery_reload_interval_ms, .updated = discovered, .arg = s,
     };
-    if (!scraper_start(&scraper, &s->scraper, err)) {
-        scraping_stop(s);
+    if (!scraper_start(&scraper, &s->scraper, err))
         return false;
-    }
-    metric_registry_add(options->registry, scrape_metrics, scrape_metrics_count, &s->stats, collect, s);
+    metric_registry_add(p->registry, scrape_metrics, scrape_metrics_count, &s->stats, collect, s);
     s->discovery = discovery_new(&discovery);
-    if (!thread_start(&s->thread, "targets", run, s, err)) {
-        scraping_stop(s);
-        return false;
-    }
-    const struct reload_participant participant = { .arg = s, .check = scraping_check, .prepare = prepare, .commit = commit, .drop = drop };
-    reload_add(options->reload, &participant);
-    *out = s;
-    return true;
+    reload_add(p->reload, &(struct reload_participant){ .arg = s, .check = scraping_check, .prepare = prepare, .commit = commit, .drop = drop });
+    return loop_thread_start(&s->thread, "targets", s->loop, err);
 }
 
 struct scrape_pools *scraping_pools(struct scraping *s)
@@ -256,14 +225,10 @@ void scraping_stop(struct scraping *s)
 {
     if (!s)
         return;
-    if (s->thread.started) {
-        loop_post(s->loop, &s->end);
-        thread_join(&s->thread);
-    } else {
-        discovery_free(s->discovery);
-    }
+    loop_thread_stop(&s->thread);
+    discovery_free(s->discovery);
     scraper_stop(s->scraper);
-    close_logs(s->o.fs, s->logs);
+    close_logs(s->fs, s->logs);
     lock_deinit(&s->logs_lock);
     loop_free(s->loop);
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &s->stats);

@@ -9,8 +9,8 @@
 #include "io/env.h"
 #include "io/loop.h"
 #include "io/parallel.h"
-#include "io/thread.h"
 #include "objstore/objstore_config.h"
+#include "process/loop_thread.h"
 #include "shipper/shipper.h"
 
 #define READS_AT_ONCE 16 /* a bucket may have the blocks of hundreds of servers */
@@ -18,7 +18,7 @@
 #define LOOK_EVERY_MS ((int64_t)15 * 60 * 1000) /* through the bucket */
 
 struct shipping {
-    struct shipping_options o;
+    const struct process *process;
     struct objstore *objstore; /* NULL, as all that follows: no bucket */
     struct shipper *shipper;
     struct bucket_store *store;
@@ -26,17 +26,16 @@ struct shipping {
     _Atomic bool unseen; /* there may be uploads that queries would not find in the bucket yet */
     struct loop *loop;
     struct loop_timer next;
-    struct loop_call end;
-    struct thread thread;
+    struct loop_thread thread;
 };
 
 bool shipping_holds(void *shipping, const struct ulid *u, int level, enum tsdb_end how)
 {
     struct shipping *s = shipping;
-    struct str list = s->o.options->tsdb_delay_compact_file;
+    struct str list = s->process->options->tsdb_delay_compact_file;
     if (s->shipper)
         return shipper_needs(s->shipper, u) || (how == TSDB_DROPPED && (shipper_is_stuck(s->shipper, u) || atomic_load(&s->unseen)));
-    return how == TSDB_MERGED && level <= 1 && list.n && shipper_list_lacks(s->o.fs, list, u);
+    return how == TSDB_MERGED && level <= 1 && list.n && shipper_list_lacks(s->process->fs, list, u);
 }
 
 bool shipping_source(struct shipping *s, struct store_source *out)
@@ -65,7 +64,7 @@ static void round_of_uploads(void *arg)
     struct shipping *s = arg;
     struct err err;
     bool more = false;
-    const struct config *c = reload_config(s->o.reload);
+    const struct config *c = reload_config(s->process->reload);
     atomic_store(&s->unseen, true);
     if (c && !shipper_round(s->shipper, c->global.prometheus.external, clock_wall_ms(), &more, &err) && err.code != ERR_CANCELLED)
         log_warn("Shipping blocks failed; it is tried again", LOG_ERR(&err));
@@ -75,22 +74,7 @@ static void round_of_uploads(void *arg)
         look_through(s);
     atomic_store(&s->unseen, more);
     loop_timer_in(s->loop, &s->next, more ? 0 : c ? SHIP_EVERY_MS : 1000);
-    if (c)
-        config_release(c);
-}
-
-static void run(void *arg)
-{
-    struct shipping *s = arg;
-    loop_timer_in(s->loop, &s->next, 0);
-    loop_run(s->loop);
-    loop_timer_stop(s->loop, &s->next);
-}
-
-static void end_loop(void *arg)
-{
-    struct shipping *s = arg;
-    loop_stop(s->loop);
+    config_release(c);
 }
 
 /* ---- configuration ---- */
@@ -125,10 +109,10 @@ static void read_many(void *arg, size_t n, void (*one)(void *job, size_t i), voi
 static bool open_store(struct shipping *s, struct err *err)
 {
     struct path folder = { 0 };
-    struct str at = path_set(&folder, "%.*s/thanos/bucket", STR_ARG(s->o.options->tsdb_path));
-    const struct bucket_store_options store = { .bucket = objstore_bucket(s->objstore), .fs = s->o.fs, .folder = at, .parallel = read_many, .registry = s->o.registry,
+    struct str at = path_set(&folder, "%.*s/thanos/bucket", STR_ARG(s->process->options->tsdb_path));
+    const struct bucket_store_options store = { .bucket = objstore_bucket(s->objstore), .fs = s->process->fs, .folder = at, .parallel = read_many, .registry = s->process->registry,
                                                 .filter = { .maxt = INT64_MAX, .mint = INT64_MIN, .deletion_delay_s = 24 * 3600 } };
-    bool ok = fs_mkdir_all(s->o.fs, at, err);
+    bool ok = fs_mkdir_all(s->process->fs, at, err);
     if (ok)
         s->store = bucket_store_new(&store);
     path_deinit(&folder);
@@ -137,23 +121,22 @@ static bool open_store(struct shipping *s, struct err *err)
 
 /* ---- life ---- */
 
-bool shipping_open(const struct shipping_options *o, struct shipping **out, struct err *err)
+bool shipping_open(const struct process *p, struct shipping **out, struct err *err)
 {
     struct shipping *s = MEM_NEW(struct shipping);
-    s->o = *o;
+    s->process = p;
     *out = s;
-    if (!shipping_read(o->options, NULL, o->fs, &s->objstore, err))
+    if (!shipping_read(p->options, NULL, p->fs, &s->objstore, err))
         return false;
     if (!s->objstore)
         return true;
-    bucket_register_metrics(objstore_bucket(s->objstore), o->registry, objstore_name(s->objstore));
+    bucket_register_metrics(objstore_bucket(s->objstore), p->registry, objstore_name(s->objstore));
     if (!open_store(s, err))
         return false;
-    const struct shipper_options ship = { .fs = o->fs, .dir = o->options->tsdb_path, .bucket = objstore_bucket(s->objstore), .source = STR("sidecar"),
-                                          .compacted = true, .registry = o->registry };
-    const struct reload_participant participant = { .arg = s, .check = check_labels };
+    const struct shipper_options ship = { .fs = p->fs, .dir = p->options->tsdb_path, .bucket = objstore_bucket(s->objstore), .source = STR("sidecar"),
+                                          .compacted = true, .registry = p->registry };
     s->shipper = shipper_new(&ship);
-    reload_add(o->reload, &participant);
+    reload_add(p->reload, &(struct reload_participant){ .check = check_labels });
     return true;
 }
 
@@ -163,25 +146,23 @@ bool shipping_start(struct shipping *s, struct err *err)
         return true;
     s->loop = loop_new("ship", NULL);
     s->next = (struct loop_timer){ .fire = round_of_uploads, .arg = s };
-    return thread_start(&s->thread, "ship", run, s, err);
+    loop_timer_in(s->loop, &s->next, 0);
+    return loop_thread_start(&s->thread, "ship", s->loop, err);
 }
 
 void shipping_stop(struct shipping *s)
 {
-    if (!s || !s->thread.started)
+    if (!s || !s->loop)
         return;
     bucket_stop(objstore_bucket(s->objstore));
-    s->end = (struct loop_call){ .run = end_loop, .arg = s };
-    loop_post(s->loop, &s->end);
-    thread_join(&s->thread);
+    loop_thread_stop(&s->thread);
 }
 
 void shipping_free(struct shipping *s)
 {
     if (!s)
         return;
-    if (s->loop)
-        loop_free(s->loop);
+    loop_free(s->loop);
     shipper_free(s->shipper);
     bucket_store_free(s->store);
     objstore_free(s->objstore);

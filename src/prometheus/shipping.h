@@ -6,19 +6,15 @@
 #define TOCSIN_PROMETHEUS_SHIPPING_H
 
 #include "process/options.h"
+#include "process/process.h"
 #include "process/reload.h"
 #include "storeapi/serve.h"
 #include "tsdb/tsdb.h"
 
 struct shipping;
-struct shipping_options {
-    const struct options *options;
-    struct fs *fs;
-    struct metric_registry *registry;
-    struct reload *reload; /* it adds itself as a participant: a configuration without external labels is refused */
-};
-/* Before the store opens. Without a bucket there is nothing to start, and only somebody else's list of uploads is heeded. */
-MUST_CHECK bool shipping_open(const struct shipping_options *o, struct shipping **out, struct err *err);
+/* Before the store opens. Without a bucket there is nothing to start, and only somebody else's list of uploads is heeded. With one,
+ * a configuration without external labels is refused. */
+MUST_CHECK bool shipping_open(const struct process *p, struct shipping **out, struct err *err);
 MUST_CHECK bool shipping_start(struct shipping *s, struct err *err);
 void shipping_stop(struct shipping *s); /* uploads are cut short */
 void shipping_free(struct shipping *s); /* after the store was closed; NULL is fine */

@@ -6,26 +6,20 @@
 
 #include "api/v1.h"
 #include "base/fs.h"
-#include "io/loop.h"
 #include "process/options.h"
+#include "process/process.h"
 #include "process/protection.h"
-#include "process/reload.h"
 
 /* As the one replica label of a request: series are answered as they are stored, where else external labels would replace their own. */
 #define STORE_API_AS_STORED "__external__"
 
-struct store_api;
-struct store_api_options {
-    const struct options *options;
-    struct api_v1 *api;      /* whose `local` is answered with: what is here, without what others have */
-    struct fs *fs;
-    struct reload *reload;   /* whose configuration has the external labels */
-    struct loop_metrics *loop_metrics;
+struct store_api {
+    const struct process *process;
+    struct api_v1 *api; /* whose `local` is answered with: what is here, without what others have */
     const struct protection *protection;
+    struct store_server *server; /* for store_server_stop(); NULL: no address is given */
 };
 MUST_CHECK bool store_api_check(const struct options *flags, struct fs *fs, struct err *err); /* its certificates */
-/* *out is NULL if no address is given. */
-MUST_CHECK bool store_api_start(const struct store_api_options *o, struct store_api **out, struct err *err);
-void store_api_stop(struct store_api *s); /* NULL is fine */
+MUST_CHECK bool store_api_start(struct store_api *s, struct err *err); /* all but `server` is filled */
 
 #endif

@@ -1,6 +1,6 @@
 /* `tocsin compact`: the compactor over one bucket, in the place of `thanos compact`. Once, or with --wait again and again.
  *
- * Rounds run on a thread of their own, one each, so that signals, probes and /metrics never wait for one. Exit codes: 0 all is done; 1 something
+ * Rounds run on a thread of their own, so that signals, probes and /metrics never wait for one. Exit codes: 0 all is done; 1 something
  * failed, or a group was set aside. With --wait it goes on whatever happens, and thanos_compact_halted says that people are needed. */
 #include "thanos/role.h"
 
@@ -10,9 +10,9 @@
 #include "crypto/aead.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
-#include "io/thread.h"
 #include "io/writable.h"
 #include "model/duration.h"
+#include "process/loop_thread.h"
 #include "promql/promql.h"
 #include "thanos/role_bucket.h"
 
@@ -87,14 +87,13 @@ struct compact_role {
     struct str_list replica_labels;
     struct series_retention *series_retention;
     size_t series_retention_count;
-    struct arena arena;
     struct compactor *compactor;
-    struct thread round;
-    struct loop_call round_ended;
+    struct loop *loop; /* of the rounds */
+    struct loop_thread rounds;
     struct loop_timer next;
-    struct err err; /* of the last round */
+    struct err err; /* of the start, or of the only round */
     int64_t concurrency;
-    bool ok, ending;
+    bool failed;
 };
 
 /* ---- rounds ---- */
@@ -102,34 +101,21 @@ struct compact_role {
 static void run_round(void *arg)
 {
     struct compact_role *r = arg;
-    r->ok = compactor_round(r->compactor, &r->err);
-    loop_post(r->process.loop, &r->round_ended);
-}
-
-static void start_round(void *arg)
-{
-    struct compact_role *r = arg;
-    if (!thread_start(&r->round, "compact", run_round, r, &r->err)) {
-        r->ok = false;
-        role_process_end(&r->process);
-    }
-}
-
-static void end_round(void *arg)
-{
-    struct compact_role *r = arg;
-    thread_join(&r->round);
-    r->round = (struct thread){ 0 };
-    if (r->ending)
+    struct err err = { 0 };
+    const bool ok = compactor_round(r->compactor, &err);
+    if (atomic_load(&r->process.ending)) /* it was cut short */
         return;
-    if (!r->ok)
-        log_error("compaction round failed; what failed is tried again", LOG_ERR(&r->err));
+    if (!ok)
+        log_error("compaction round failed; what failed is tried again", LOG_ERR(&err));
     if (compactor_aside(r->compactor))
         log_error("groups or blocks are set aside: they need people", LOG_INT("count", compactor_aside(r->compactor)));
-    if (r->o->wait)
-        loop_timer_in(r->process.loop, &r->next, r->o->wait_interval_ns / 1000000);
-    else
-        role_process_end(&r->process);
+    if (r->o->wait) {
+        loop_timer_in(r->loop, &r->next, r->o->wait_interval_ns / 1000000);
+        return;
+    }
+    r->failed = !ok || compactor_aside(r->compactor);
+    r->err = ok ? (struct err){ 0 } : err;
+    role_process_end(&r->process);
 }
 
 /* ---- start ---- */
@@ -177,9 +163,9 @@ static bool check_series_rule(const struct series_retention *rule, const struct 
 static bool read_series_rules(struct compact_role *r, struct err *err)
 {
     const struct str_list *rules = &r->o->series_retention;
-    r->series_retention = arena_alloc_array(&r->arena, rules->n, sizeof *r->series_retention);
+    r->series_retention = arena_alloc_array(r->process.arena, rules->n, sizeof *r->series_retention);
     for (size_t i = 0; i < rules->n; i++) {
-        if (!read_series_rule(&r->arena, rules->v[i], &r->series_retention[i], err))
+        if (!read_series_rule(r->process.arena, rules->v[i], &r->series_retention[i], err))
             return false;
         r->series_retention_count++;
         if (!check_series_rule(&r->series_retention[i], &r->replica_labels, err))
@@ -194,7 +180,7 @@ static bool make_compactor(struct compact_role *r, struct err *err)
     uint64_t seed;
     crypto_random(&seed, sizeof seed);
     r->concurrency = o->concurrency > o->downsample_concurrency ? o->concurrency : o->downsample_concurrency;
-    r->replica_labels = role_split_lists(&r->arena, &o->replica_labels);
+    r->replica_labels = role_split_lists(r->process.arena, &o->replica_labels);
     if (!read_series_rules(r, err) || !writable_folder(o->data_dir, err))
         return false;
     struct compactor_options c = {
@@ -221,42 +207,36 @@ static bool make_compactor(struct compact_role *r, struct err *err)
 
 static bool start(struct compact_role *r, struct err *err)
 {
-    return check(r->o, err) && role_bucket_open(&r->bucket, &r->o->bucket, r->process.registry, "compact", (int)r->o->meta_concurrency, err) &&
-           make_compactor(r, err) && role_process_open(&r->process, &r->o->common, NULL, NULL, err);
+    if (!check(r->o, err) || !role_bucket_open(&r->bucket, &r->o->bucket, r->process.registry, "compact", (int)r->o->meta_concurrency, err) ||
+        !make_compactor(r, err) || !role_process_open(&r->process, err))
+        return false;
+    log_info("starting compact node");
+    role_process_ready(&r->process, true);
+    loop_timer_in(r->loop, &r->next, 0);
+    return loop_thread_start(&r->rounds, "compact", r->loop, err);
 }
 
 static int run(const struct command_line *cl)
 {
-    struct compact_role r = { .o = cl->values };
-    struct err err = { 0 };
-    arena_init(&r.arena, ARENA_NO_LIMIT);
-    role_process_init(&r.process, &r.o->common);
-    r.round_ended = (struct loop_call){ .run = end_round, .arg = &r };
-    r.next = (struct loop_timer){ .fire = start_round, .arg = &r };
-    bool ok = start(&r, &err);
-    if (ok) {
-        log_info("starting compact node");
-        role_process_ready(&r.process, true);
-        start_round(&r);
+    struct compact_role r = { .o = cl->values, .loop = loop_new("compact", NULL), .next = { .fire = run_round, .arg = &r } };
+    role_process_init(&r.process, cl);
+    const bool started = start(&r, &r.err);
+    if (started) {
         role_process_wait(&r.process);
-        r.ending = true;
         compactor_stop(r.compactor);
         bucket_stop(r.bucket.bucket);
-        loop_timer_stop(r.process.loop, &r.next);
-        bool cut = r.round.started;
-        thread_join(&r.round);
-        ok = r.o->wait || cut || (r.ok && compactor_aside(r.compactor) == 0);
+        loop_thread_stop(&r.rounds);
     }
-    if (!ok && (err.code != ERR_NONE || !r.ok)) /* what was set aside has been told */
-        log_error("running compact failed", LOG_ERR(err.code ? &err : &r.err));
+    if (!started || (r.failed && r.err.code != ERR_NONE)) /* what was set aside has been told */
+        log_error("running compact failed", LOG_ERR(&r.err));
     role_process_close(&r.process);
+    loop_free(r.loop);
     compactor_free(r.compactor);
     role_bucket_close(&r.bucket);
     role_selector_release(&r.selector);
     for (size_t i = 0; i < r.series_retention_count; i++)
         matchers_deinit(&r.series_retention[i].matchers);
-    arena_deinit(&r.arena);
-    return ok ? 0 : 1;
+    return started && !r.failed ? 0 : 1;
 }
 
 const struct role compact_role = {

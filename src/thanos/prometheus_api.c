@@ -1,7 +1,6 @@
 /* An answer is read whole, and its member "data" by who asked. */
 #include "thanos/prometheus_api.h"
 
-#include "base/mem.h"
 #include "base/num.h"
 #include "http/url.h"
 #include "io/http_blocking.h"
@@ -16,8 +15,7 @@
 #define YEAR_9999_MS     INT64_C(253402300799999)
 
 struct prometheus_api {
-    struct prometheus_api_options o;
-    struct buf base, read_url; /* without a slash at the end */
+    struct prometheus_api_options o; /* its URL without a slash at the end */
     struct remote_read_config read;
 };
 
@@ -28,7 +26,7 @@ static bool request(struct prometheus_api *p, struct str method, struct str path
 {
     struct buf url = { 0 };
     struct http_ending q = { 0 };
-    buf_printf(&url, "%.*s/%.*s", STR_ARG(buf_view(&p->base)), STR_ARG(path));
+    buf_printf(&url, "%.*s/%.*s", STR_ARG(p->o.url), STR_ARG(path));
     struct http_call call = { .method = method, .url = buf_view(&url), .config = p->o.http, .timeout_ms = timeout_ms, .fail_if_cut = true,
                               .response_bytes_max = ANSWER_BYTES_MAX, .body_into = body };
     bool ended = http_blocking_ask(p->o.line, &call, p->o.stop, &q);
@@ -43,31 +41,16 @@ static bool request(struct prometheus_api *p, struct str method, struct str path
 
 static bool get_data(struct prometheus_api *p, struct arena *a, struct str path, int64_t timeout_ms, struct str *data, struct err *err)
 {
-    struct buf body = { 0 }, whole = { 0 };
+    struct buf body = { 0 };
     int status;
-    buf_c(&whole, "api/v1/");
-    buf_str(&whole, path);
-    bool ok = request(p, STR("GET"), buf_view(&whole), timeout_ms, &body, &status, err) && store_topic_data(a, arena_str(a, buf_view(&body)), status, data, err);
-    buf_deinit(&body);
-    buf_deinit(&whole);
-    return ok;
+    bool ok = request(p, STR("GET"), arena_concat(a, (struct str[]){ STR("api/v1/"), path }, 2), timeout_ms, &body, &status, err);
+    struct str text = arena_str_take(a, &body);
+    return ok && store_topic_data(a, text, status, data, err);
 }
 
 bool prometheus_api_get(struct prometheus_api *p, struct arena *a, struct str path_and_query, struct str *data, struct err *err)
 {
     return get_data(p, a, path_and_query, p->o.timeout_ms, data, err);
-}
-
-void prometheus_api_param(struct buf *query, const char *name, struct str value)
-{
-    buf_printf(query, "&%s=", name);
-    http_query_escape(query, value);
-}
-
-void prometheus_api_param_time(struct buf *query, const char *name, int64_t t)
-{
-    if (t > 0 && t <= YEAR_9999_MS)
-        buf_printf(query, "&%s=%lld.%03lld", name, (long long)(t / 1000), (long long)(t % 1000));
 }
 
 /* ---- who it is ---- */
@@ -101,8 +84,7 @@ bool prometheus_api_external_labels(struct prometheus_api *p, struct arena *a, s
     if (!prometheus_api_get(p, a, STR("status/config"), &data, err) || !member_text(a, data, STR("yaml"), &yaml, err) ||
         !yaml_parse(&doc, yaml, err))
         return false;
-    const struct yaml_node *global = doc.root && doc.root->kind == YAML_MAPPING ? yaml_get(doc.root, STR("global")) : NULL;
-    const struct yaml_node *map = global && global->kind == YAML_MAPPING ? yaml_get(global, STR("external_labels")) : NULL;
+    const struct yaml_node *map = yaml_get(yaml_get(doc.root, STR("global")), STR("external_labels"));
     size_t n = map && map->kind == YAML_MAPPING ? map->n : 0;
     struct label *v = arena_alloc_array(a, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
@@ -118,7 +100,6 @@ bool prometheus_api_lowest_time(struct prometheus_api *p, int64_t *t, struct err
     struct buf body = { 0 };
     struct str rest, line;
     double seconds = 0;
-    bool range;
     int status;
     if (!request(p, STR("GET"), STR("metrics"), p->o.timeout_ms, &body, &status, err)) {
         buf_deinit(&body);
@@ -126,7 +107,7 @@ bool prometheus_api_lowest_time(struct prometheus_api *p, int64_t *t, struct err
     }
     bool found = false;
     for (rest = buf_view(&body); !found && str_split(&rest, '\n', &line);)
-        found = str_starts(line, name) && num_parse_f64(str_trim(str_from(line, name.n)), &seconds, &range);
+        found = str_starts(line, name) && num_parse_f64(str_trim(str_from(line, name.n)), &seconds, NULL);
     buf_deinit(&body);
     /* A store without blocks says the greatest time there is. */
     *t = seconds < (double)YEAR_9999_MS / 1000 ? (int64_t)(seconds * 1000) : INT64_MIN;
@@ -158,57 +139,50 @@ static struct api_querier *querier_of(struct querier *q)
     return container_of(q, struct api_querier, base);
 }
 
-/* What is asked for in which range: "?&match[]={..}&start=..", appended. */
-static void write_question(struct buf *b, const struct querier *q, const struct matchers *ms, size_t limit)
+/* Times beyond what dates can say are left out: that is no limit. */
+static void add_time(struct buf *query, const char *name, int64_t t)
 {
-    struct buf text = { 0 };
-    buf_byte(b, '?');
-    if (ms && ms->n) {
-        matchers_write(&text, ms);
-        prometheus_api_param(b, "match[]", buf_view(&text));
-    }
-    prometheus_api_param_time(b, "start", q->mint);
-    prometheus_api_param_time(b, "end", q->maxt);
-    if (limit)
-        buf_printf(b, "&limit=%zu", limit);
-    buf_deinit(&text);
+    if (t > 0 && t <= YEAR_9999_MS)
+        buf_printf(query, "&%s=%lld.%03lld", name, (long long)(t / 1000), (long long)(t % 1000));
 }
 
-/* Nobody asks Prometheus for a range that ends before it begins. */
-static bool ask_texts(struct querier *q, struct buf *path, struct strs *out, struct err *err)
+/* Of the querier's range; *r is at the list that was answered. Nobody asks Prometheus for a range that ends before it begins. */
+static bool ask_list(struct querier *q, struct str path, const struct matchers *ms, size_t limit, struct json_reader *r, struct err *err)
 {
-    struct arena *a = q->arena;
-    struct json_reader r;
-    struct str data, *v = NULL;
-    size_t n = 0, capacity = 0;
-    *out = (struct strs){ 0 };
-    data = STR("null");
-    bool ok = q->mint > q->maxt || get_data(querier_of(q)->api, a, buf_view(path), QUERY_TIMEOUT_MS, &data, err);
-    buf_deinit(path);
-    if (!ok || str_eq(data, STR("null")))
-        return ok;
-    json_reader_init(&r, data, a);
-    jr_array(&r);
-    while (jr_element(&r)) {
-        MEM_RESERVE(v, capacity, n + 1);
-        v[n] = STR_EMPTY;
-        jr_str(&r, &v[n++]);
+    struct buf question = { 0 }, selector = { 0 };
+    struct str data = STR("[]");
+    buf_printf(&question, "%.*s?", STR_ARG(path));
+    if (ms && ms->n) {
+        matchers_write(&selector, ms);
+        http_form_add(&question, "match[]", arena_str_take(q->arena, &selector));
     }
-    ok = jr_finish(&r, err);
-    out->v = arena_alloc_array(a, n, sizeof *v);
-    out->n = n;
-    if (n)
-        memcpy(out->v, v, n * sizeof *v);
-    mem_free(v);
+    add_time(&question, "start", q->mint);
+    add_time(&question, "end", q->maxt);
+    if (limit)
+        buf_printf(&question, "&limit=%zu", limit);
+    path = arena_str_take(q->arena, &question);
+    bool ok = q->mint > q->maxt || get_data(querier_of(q)->api, q->arena, path, QUERY_TIMEOUT_MS, &data, err);
+    json_reader_init(r, data, q->arena);
     return ok;
+}
+
+static bool ask_texts(struct querier *q, struct str path, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+{
+    struct json_reader r;
+    size_t capacity = 0;
+    *out = (struct strs){ 0 };
+    if (!ask_list(q, path, ms, limit, &r, err))
+        return false;
+    if (str_eq(r.text, STR("null")))
+        return true;
+    for (jr_array(&r); jr_element(&r); jr_str(&r, &out->v[out->n++]))
+        ARENA_RESERVE(q->arena, out->v, capacity, out->n + 1);
+    return jr_finish(&r, err);
 }
 
 static bool label_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
 {
-    struct buf path = { 0 };
-    buf_c(&path, "labels");
-    write_question(&path, q, ms, limit);
-    return ask_texts(q, &path, out, err);
+    return ask_texts(q, STR("labels"), ms, limit, out, err);
 }
 
 static bool label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
@@ -217,8 +191,7 @@ static bool label_values(struct querier *q, struct str name, const struct matche
     buf_c(&path, "label/");
     http_path_escape(&path, name);
     buf_c(&path, "/values");
-    write_question(&path, q, ms, limit);
-    return ask_texts(q, &path, out, err);
+    return ask_texts(q, arena_str_take(q->arena, &path), ms, limit, out, err);
 }
 
 /* ---- series of which only the labels are wanted ---- */
@@ -257,34 +230,19 @@ static const struct series_ops bare_ops = { .read = no_samples, .chunks = no_chu
 
 static bool list_series(struct querier *q, const struct matchers *ms, struct series_set **set, struct err *err)
 {
-    struct buf path = { 0 };
     struct json_reader r;
-    struct str data;
-    struct series *v = NULL;
     size_t capacity = 0;
     struct listed *l = ARENA_NEW(q->arena, struct listed);
     l->base.ops = &listed_ops;
-    buf_c(&path, "series");
-    write_question(&path, q, ms, 0);
-    data = STR("[]");
-    bool ok = q->mint > q->maxt || get_data(querier_of(q)->api, q->arena, buf_view(&path), QUERY_TIMEOUT_MS, &data, err);
-    buf_deinit(&path);
-    if (!ok)
-        return false;
-    json_reader_init(&r, data, q->arena);
-    jr_array(&r);
-    while (jr_element(&r)) {
-        MEM_RESERVE(v, capacity, l->n + 1);
-        v[l->n].ops = &bare_ops;
-        labels_read_json(&r, q->arena, &v[l->n++].labels);
-    }
-    ok = jr_finish(&r, err);
-    l->v = arena_alloc_array(q->arena, l->n, sizeof *v);
-    if (l->n)
-        memcpy(l->v, v, l->n * sizeof *v);
-    mem_free(v);
     *set = &l->base;
-    return ok;
+    if (!ask_list(q, STR("series"), ms, 0, &r, err))
+        return false;
+    for (jr_array(&r); jr_element(&r); l->n++) {
+        ARENA_RESERVE(q->arena, l->v, capacity, l->n + 1);
+        l->v[l->n].ops = &bare_ops;
+        labels_read_json(&r, q->arena, &l->v[l->n].labels);
+    }
+    return jr_finish(&r, err);
 }
 
 static bool select_series(struct querier *q, const struct matchers *ms, const struct select_hints *hints, struct series_set **set,
@@ -295,24 +253,13 @@ static bool select_series(struct querier *q, const struct matchers *ms, const st
     return querier_select(querier_of(q)->series, ms, hints, set, err);
 }
 
-static bool exemplars(struct querier *q, const struct matchers *sets, size_t sets_count, struct exemplar_series **out, size_t *n,
-                      struct err *err)
-{
-    return querier_exemplars(querier_of(q)->series, sets, sets_count, out, n, err);
-}
-
-static bool metadata(struct querier *q, struct labels series, struct series_metadata *out)
-{
-    return querier_metadata(querier_of(q)->series, series, out);
-}
-
 static void close_querier(struct querier *q)
 {
     querier_close(querier_of(q)->series);
 }
 
 static const struct querier_ops ops = { .select = select_series, .label_values = label_values, .label_names = label_names,
-                                        .exemplars = exemplars, .metadata = metadata, .close = close_querier };
+                                        .close = close_querier };
 
 struct querier *prometheus_api_querier(struct prometheus_api *p, struct arena *a, int64_t mint, int64_t maxt)
 {
@@ -325,25 +272,14 @@ struct querier *prometheus_api_querier(struct prometheus_api *p, struct arena *a
 
 /* ---- life ---- */
 
-struct prometheus_api *prometheus_api_new(const struct prometheus_api_options *o)
+struct prometheus_api *prometheus_api_new(struct arena *a, const struct prometheus_api_options *o)
 {
-    struct prometheus_api *p = MEM_NEW(struct prometheus_api);
-    struct str url = o->url;
-    while (str_ends(url, STR("/")))
-        url.n--;
+    struct prometheus_api *p = ARENA_NEW(a, struct prometheus_api);
     p->o = *o;
-    buf_str(&p->base, url);
-    buf_printf(&p->read_url, "%.*s/api/v1/read", STR_ARG(url));
-    p->read = (struct remote_read_config){ .url = buf_view(&p->read_url), .name = STR_EMPTY, .timeout_ms = QUERY_TIMEOUT_MS,
-                                           .chunked_read_limit = FRAME_BYTES_MAX, .read_recent = true, .http = *o->http };
+    while (str_ends(p->o.url, STR("/")))
+        p->o.url.n--;
+    p->read = (struct remote_read_config){ .url = arena_printf(a, "%.*s/api/v1/read", STR_ARG(p->o.url)), .name = STR_EMPTY,
+                                           .timeout_ms = QUERY_TIMEOUT_MS, .chunked_read_limit = FRAME_BYTES_MAX, .read_recent = true,
+                                           .http = *o->http };
     return p;
-}
-
-void prometheus_api_free(struct prometheus_api *p)
-{
-    if (!p)
-        return;
-    buf_deinit(&p->base);
-    buf_deinit(&p->read_url);
-    mem_free(p);
 }

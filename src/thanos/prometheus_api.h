@@ -19,8 +19,7 @@ struct prometheus_api_options {
     int64_t timeout_ms;                    /* of one question about itself */
     const _Atomic bool *stop;              /* true: what is under way ends */
 };
-struct prometheus_api *prometheus_api_new(const struct prometheus_api_options *o);
-void prometheus_api_free(struct prometheus_api *p); /* nobody asks any more; NULL is fine */
+struct prometheus_api *prometheus_api_new(struct arena *a, const struct prometheus_api_options *o);
 
 /* What its API says to GET <url>/api/v1/<path>: the member "data" as JSON, in the arena. An error has its words, and ERR_INVALID where it
  * found the question bad. */
@@ -36,9 +35,5 @@ MUST_CHECK bool prometheus_api_flag(struct prometheus_api *p, struct arena *a, s
 MUST_CHECK bool prometheus_api_reload(struct prometheus_api *p, struct err *err);
 
 struct querier *prometheus_api_querier(struct prometheus_api *p, struct arena *a, int64_t mint, int64_t maxt);
-
-/* Appends "&<name>=<value>", escaped, or a time as seconds. Times beyond what dates can say are left out: that is no limit. */
-void prometheus_api_param(struct buf *query, const char *name, struct str value);
-void prometheus_api_param_time(struct buf *query, const char *name, int64_t t);
 
 #endif

@@ -57,8 +57,7 @@ static const struct metric_desc descs[] = {
 
 static void write_form(const struct queriers *s, const struct rule_question *q, struct buf *form)
 {
-    buf_c(form, "query=");
-    http_query_escape(form, q->query);
+    http_form_add(form, "query", q->query);
     buf_printf(form, "&time=%lld.%03lld", (long long)(q->at_ms / 1000), (long long)(q->at_ms % 1000));
     if (!s->o.plain)
         buf_printf(form, "&dedup=true&partial_response=%s", q->partial ? "true" : "false");
@@ -212,8 +211,6 @@ static bool peer_init(struct peer *p, const struct ruler_peers *given, struct qu
 {
     struct binding b = { .arena = a };
     p->given = given;
-    names_init(&p->names);
-    names_init(&p->grpc_names);
     p->names.lookups = p->grpc_names.lookups = &stats->lookups;
     p->names.failures = p->grpc_names.failures = &stats->lookup_failures;
     if (!bind_document(&b, &client_bind, given->http, &p->client, err))
@@ -229,7 +226,6 @@ static bool peer_init(struct peer *p, const struct ruler_peers *given, struct qu
 struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
 {
     struct queriers *s = MEM_NEW(struct queriers);
-    bool ok = true;
     s->o = *o;
     arena_init(&s->arena, ARENA_NO_LIMIT);
     lock_init(&s->lock);
@@ -237,12 +233,13 @@ struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
     metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
     metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
     s->peers = arena_alloc_array(&s->arena, o->peers.n, sizeof *s->peers);
-    for (size_t i = 0; i < o->peers.n; i++)
-        ok = peer_init(&s->peers[i], &o->peers.v[i], &s->stats, &s->arena, ok ? err : &(struct err){ 0 }) && ok;
-    if (ok)
-        return s;
-    queriers_free(s);
-    return NULL;
+    for (size_t i = 0; i < o->peers.n; i++) {
+        if (!peer_init(&s->peers[i], &o->peers.v[i], &s->stats, &s->arena, err)) {
+            queriers_free(s);
+            return NULL;
+        }
+    }
+    return s;
 }
 
 void queriers_free(struct queriers *s)

@@ -1,6 +1,5 @@
 #include "thanos/query_answer.h"
 
-#include "base/mem.h"
 #include "base/num.h"
 #include "json/reader.h"
 
@@ -11,9 +10,9 @@ struct element_list {
     size_t n, capacity;
 };
 
-static struct rule_element *add_element(struct element_list *l)
+static struct rule_element *add_element(struct arena *a, struct element_list *l)
 {
-    MEM_RESERVE(l->v, l->capacity, l->n + 1);
+    ARENA_RESERVE(a, l->v, l->capacity, l->n + 1);
     l->v[l->n] = (struct rule_element){ 0 };
     return &l->v[l->n++];
 }
@@ -24,7 +23,6 @@ static void read_point(struct json_reader *r, double *v)
     struct str text = STR_EMPTY;
     double t;
     size_t n = 0;
-    bool range;
     jr_array(r);
     for (; jr_element(r); n++) {
         if (n == 0)
@@ -34,13 +32,13 @@ static void read_point(struct json_reader *r, double *v)
     }
     if (n != 2)
         jr_fail(r, "a time and a value are expected");
-    else if (!r->failed && !num_parse_f64(text, v, &range))
+    else if (!r->failed && !num_parse_f64(text, v, NULL))
         jr_fail(r, "\"%.*s\" is no number", STR_ARG(text));
 }
 
 static void read_sample(struct json_reader *r, struct arena *a, struct element_list *l)
 {
-    struct rule_element *x = add_element(l);
+    struct rule_element *x = add_element(a, l);
     struct str key;
     bool is_float = false;
     jr_object(r);
@@ -62,7 +60,7 @@ static bool read_result(struct arena *a, struct str type, struct str result, str
     struct json_reader r;
     json_reader_init(&r, result, a);
     if (str_eq(type, STR("scalar"))) {
-        read_point(&r, &add_element(l)->v);
+        read_point(&r, &add_element(a, l)->v);
     } else if (str_eq(type, STR("vector"))) {
         jr_array(&r);
         while (jr_element(&r))
@@ -119,10 +117,6 @@ bool query_answer_read(struct arena *a, struct str body, struct rule_elements *o
     if (said.n)
         return err_set(err, ERR_INVALID, "%.*s", STR_ARG(said));
     bool ok = read_result(a, type, result, &l, err);
-    struct rule_element *v = arena_alloc_array(a, l.n, sizeof *v);
-    for (size_t i = 0; i < l.n; i++)
-        v[i] = l.v[i];
-    *out = (struct rule_elements){ v, l.n };
-    mem_free(l.v);
+    *out = (struct rule_elements){ l.v, l.n };
     return ok;
 }

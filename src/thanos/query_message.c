@@ -41,12 +41,8 @@ bool query_request_read(struct arena *a, bool is_range, struct str message, stru
     const struct request_fields *n = is_range ? &range_fields : &instant_fields;
     struct pb_reader pb;
     struct pb_field f;
-    size_t labels = 0;
     *out = (struct query_request){ .is_range = is_range };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        labels += f.number == n->replica_label;
-    struct str *v = arena_alloc_array(a, labels, sizeof *v);
+    struct str *v = arena_alloc_array(a, pb_count(message, n->replica_label), sizeof *v);
     out->replica_labels.v = v;
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f)) {
@@ -91,12 +87,7 @@ enum { ANSWER_WARNING = 1, ANSWER_SERIES = 2, ANSWER_BATCH = 4 };
 static void write_series(struct buf *out, uint32_t number, const struct promql_series *s)
 {
     size_t series = pb_begin(out, number), at;
-    for (size_t i = 0; i < s->labels.n; i++) {
-        at = pb_begin(out, 1);
-        pb_write_str(out, 1, s->labels.v[i].name);
-        pb_write_str(out, 2, s->labels.v[i].value);
-        pb_end(out, at);
-    }
+    labels_write_pb(out, 1, s->labels);
     for (size_t i = 0; i < s->n; i++) {
         at = pb_begin(out, 2);
         pb_write_f64(out, 1, s->v[i]);
@@ -176,24 +167,15 @@ static bool read_histogram(struct arena *a, struct str message, const struct flo
     return float_histogram_check(h, err);
 }
 
-static struct rule_element *add_found(struct arena *a, struct query_found *out)
-{
-    ARENA_RESERVE(a, out->v, out->capacity, out->n + 1);
-    out->v[out->n] = (struct rule_element){ 0 };
-    return &out->v[out->n++];
-}
-
 static bool read_series(struct arena *a, struct str message, struct query_found *out, struct err *err)
 {
     struct pb_reader pb;
     struct pb_field f;
-    struct rule_element *x = add_found(a, out);
-    size_t labels = 0, n = 0;
+    ARENA_RESERVE(a, out->v, out->capacity, out->n + 1);
+    struct rule_element *x = memset(&out->v[out->n++], 0, sizeof *x);
+    size_t n = 0;
     bool ok = true;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        labels += f.number == 1;
-    struct label *v = arena_alloc_array(a, labels, sizeof *v);
+    struct label *v = arena_alloc_array(a, pb_count(message, 1), sizeof *v);
     pb_reader_init(&pb, message);
     while (ok && pb_next(&pb, &f)) {
         if (f.type != PB_LEN)
@@ -211,13 +193,11 @@ static bool read_series(struct arena *a, struct str message, struct query_found 
 
 static void add_warning(struct arena *a, struct query_found *out, struct str text)
 {
-    struct str *v = arena_alloc_array(a, out->warnings.n + 1, sizeof *v);
     if (out->warnings.n == WARNINGS_MAX)
         return;
-    for (size_t i = 0; i < out->warnings.n; i++)
-        v[i] = out->warnings.v[i];
-    v[out->warnings.n] = arena_str(a, text);
-    out->warnings = (struct str_list){ v, out->warnings.n + 1 };
+    struct str *v = out->warnings.n ? (struct str *)(uintptr_t)out->warnings.v : arena_alloc_array(a, WARNINGS_MAX, sizeof *v);
+    v[out->warnings.n++] = arena_str(a, text);
+    out->warnings.v = v;
 }
 
 static bool read_batch(struct arena *a, struct str message, struct query_found *out, struct err *err)

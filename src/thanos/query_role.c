@@ -6,15 +6,12 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/num.h"
-#include "base/version.h"
 #include "globalview/rules.h"
 #include "globalview/targets.h"
 #include "globalview/topics_io.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
 #include "io/grpc_server.h"
-#include "process/api_queries.h"
-#include "process/flag_list.h"
 #include "process/own_api.h"
 #include "thanos/query_message.h"
 #include "thanos/query_params.h"
@@ -120,18 +117,14 @@ static const struct command command = { .flags = flags, .flags_count = ARRAY_LEN
 
 struct query_role {
     const struct query_options_given *o;
-    struct arena arena;
     struct role_process process;
     struct grpc_client *client;
     struct tls_client *tls;
     struct endpoints *endpoints;
     struct view view;
     struct query_defaults defaults;
-    struct api_queries queries;
     struct store_server *server;
-    struct api control;
-    struct api_v1 api;
-    struct web web;
+    struct role_web web;
 };
 
 /* ---- requests ---- */
@@ -161,19 +154,11 @@ static bool choose_view(void *arg, struct api_call *c, struct err *err)
     return ok;
 }
 
-static void write_time(struct json_writer *w, struct str key, wall_ms t)
-{
-    struct buf text = { 0 };
-    rfc3339_write_nano(&text, t ? wire_time_from_ms(t) : WIRE_TIME_ZERO, 0);
-    jw_kv(w, key, buf_view(&text));
-    buf_deinit(&text);
-}
-
 static void write_endpoint(struct json_writer *w, const struct endpoint *e)
 {
     jw_object(w);
     jw_kv(w, STR("name"), e->address);
-    write_time(w, STR("lastCheck"), e->asked);
+    jw_time(w, STR("lastCheck"), e->asked ? wire_time_from_ms(e->asked) : WIRE_TIME_ZERO);
     jw_key(w, STR("lastError"));
     if (e->error.n)
         jw_str(w, e->error);
@@ -218,16 +203,10 @@ static void write_stores(void *arg, struct json_writer *w)
     endpoints_release(v);
 }
 
-static struct str first_of(const struct api_call *c, struct str name)
-{
-    const struct str_list all = http_param_all(c->req->arena, &c->params, name);
-    return all.n ? all.v[0] : STR_EMPTY;
-}
-
 /* The place of a word in a list, whatever its case; the list is the messages' enumeration. */
 static bool choice(const struct api_call *c, const char *param, const char *what, const struct str *words, size_t n, uint64_t *out, struct err *err)
 {
-    struct str given = first_of(c, str_c(param));
+    struct str given = http_param_get(&c->params, str_c(param));
     for (*out = 0; given.n && *out < n && !str_eq_nocase(given, words[*out]); ++*out)
         continue;
     return *out < n || err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", what, param, STR_ARG(given));
@@ -245,7 +224,7 @@ static struct str request_of(struct arena *a, uint64_t choice, struct str metric
     return arena_str_take(a, &b);
 }
 
-static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only, struct json_writer *w, struct str_list *warnings, struct err *err)
+static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only, struct json_writer *w, struct view_topic *t, struct err *err)
 {
     static const struct str types[] = { STR_INIT("all"), STR_INIT("alert"), STR_INIT("record") };
     struct arena *a = c->req->arena;
@@ -253,69 +232,50 @@ static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_on
     struct matchers *sets = arena_alloc_array(a, selectors.n, sizeof *sets);
     struct view_rules_filter f = { .replica_labels = r->defaults.replica_labels, .names = http_param_all(c->req->arena, &c->params, STR("rule_name[]")), .groups = http_param_all(c->req->arena, &c->params, STR("rule_group[]")),
                                    .files = http_param_all(c->req->arena, &c->params, STR("file[]")), .sets = sets };
-    struct view_topic t;
     uint64_t type;
     bool ok = choice(c, "type", "rules", types, ARRAY_LEN(types), &type, err) && query_params_selectors(a, selectors, sets, &f.sets_count, err);
     if (ok) {
-        view_topic_ask(&r->view, a, TOPIC_RULES, request_of(a, alerts_only ? 1 : type, STR_EMPTY, 0), &t);
-        view_rules_write(a, t.v, t.n, &f, alerts_only, w);
-        *warnings = t.warnings;
-        view_topic_end(&t);
+        view_topic_ask(&r->view, a, TOPIC_RULES, request_of(a, alerts_only ? 1 : type, STR_EMPTY, 0), t);
+        view_rules_write(a, t->v, t->n, &f, alerts_only, w);
     }
     for (size_t i = 0; i < f.sets_count; i++)
         matchers_deinit(&sets[i]);
     return ok;
 }
 
-static bool write_targets(struct query_role *r, struct api_call *c, struct json_writer *w, struct str_list *warnings, struct err *err)
+static bool write_targets(struct query_role *r, struct api_call *c, struct json_writer *w, struct view_topic *t, struct err *err)
 {
     static const struct str states[] = { STR_INIT("any"), STR_INIT("active"), STR_INIT("dropped") };
     struct arena *a = c->req->arena;
-    struct view_topic t;
     uint64_t state;
     if (!choice(c, "state", "targets", states, ARRAY_LEN(states), &state, err))
         return false;
-    view_topic_ask(&r->view, a, TOPIC_TARGETS, request_of(a, state, STR_EMPTY, 0), &t);
-    view_targets_write(a, t.v, t.n, &r->defaults.replica_labels, w);
-    *warnings = t.warnings;
-    view_topic_end(&t);
+    view_topic_ask(&r->view, a, TOPIC_TARGETS, request_of(a, state, STR_EMPTY, 0), t);
+    view_targets_write(a, t->v, t->n, &r->defaults.replica_labels, w);
     return true;
 }
 
-static bool write_metadata(struct query_role *r, struct api_call *c, struct json_writer *w, struct str_list *warnings, struct err *err)
+static bool write_metadata(struct query_role *r, struct api_call *c, struct json_writer *w, struct view_topic *t, struct err *err)
 {
     struct arena *a = c->req->arena;
-    struct str given = first_of(c, STR("limit"));
-    struct view_topic t;
+    struct str given = http_param_get(&c->params, STR("limit"));
     int64_t limit = -1;
     if (given.n && (!num_parse_i64(given, 10, &limit) || limit > INT32_MAX || limit < INT32_MIN))
         return err_set(err, ERR_INVALID, "invalid metric metadata limit='%.*s'", STR_ARG(given));
-    view_topic_ask(&r->view, a, TOPIC_METADATA, request_of(a, 0, first_of(c, STR("metric")), limit), &t);
-    view_metadata_write(a, t.v, t.n, limit, w);
-    *warnings = t.warnings;
-    view_topic_end(&t);
+    view_topic_ask(&r->view, a, TOPIC_METADATA, request_of(a, 0, http_param_get(&c->params, STR("metric")), limit), t);
+    view_metadata_write(a, t->v, t->n, limit, w);
     return true;
 }
 
 static bool write_others(void *arg, struct api_call *c, enum api_v1_others what, struct json_writer *w, struct str_list *warnings, struct err *err)
 {
-    switch (what) {
-    case API_V1_TARGETS:
-        return write_targets(arg, c, w, warnings, err);
-    case API_V1_METADATA:
-        return write_metadata(arg, c, w, warnings, err);
-    case API_V1_RULES:
-    case API_V1_ALERTS:
-        break;
-    }
-    return write_rules(arg, c, what == API_V1_ALERTS, w, warnings, err);
-}
-
-static bool handle(void *arg, struct http_exchange *x)
-{
-    struct query_role *r = arg;
-    role_web_handle(&r->web, x);
-    return true;
+    struct view_topic t = { 0 };
+    bool ok = what == API_V1_TARGETS    ? write_targets(arg, c, w, &t, err)
+              : what == API_V1_METADATA ? write_metadata(arg, c, w, &t, err)
+                                        : write_rules(arg, c, what == API_V1_ALERTS, w, &t, err);
+    *warnings = t.warnings;
+    view_topic_end(&t);
+    return ok;
 }
 
 static const struct config *no_config(void *arg)
@@ -366,7 +326,7 @@ static bool ask(void *arg, struct arena *a, struct str path, struct str *data, s
 {
     struct query_role *r = arg;
     *external = (struct labels){ 0 };
-    return own_api_get(&r->api, NULL, a, path, data, err);
+    return own_api_get(&r->web.api, NULL, a, path, data, err);
 }
 
 /* ---- queries of rulers and queriers above ---- */
@@ -377,13 +337,13 @@ static bool run_query(struct query_role *r, struct arena *a, const struct query_
     const struct view_options o = { .replica_labels = q->replica_labels.n ? q->replica_labels : r->defaults.replica_labels, .dedup = q->dedup,
                                     .partial = q->partial, .resolution_ms = resolution_ms };
     struct promql_run run = { .storage = view_storage(&r->view, a, &o), .start_ms = q->start_s ? q->start_s * 1000 : now_ms, .is_range = q->is_range,
-                              .lookback_ms = query_lookback(q->lookback_s ? q->lookback_s * 1000 : r->api.lookback_ms, resolution_ms),
-                              .subquery_step_ms = atomic_load_explicit(&r->api.interval_ms, memory_order_relaxed), .stop = stop };
+                              .lookback_ms = query_lookback(q->lookback_s ? q->lookback_s * 1000 : r->web.api.lookback_ms, resolution_ms),
+                              .subquery_step_ms = atomic_load_explicit(&r->web.api.interval_ms, memory_order_relaxed), .stop = stop };
     run.end_ms = q->is_range ? q->end_s * 1000 : run.start_ms;
     run.step_ms = q->step_s * 1000;
     if (q->is_range && (run.step_ms <= 0 || run.end_ms < run.start_ms))
         return err_set(err, ERR_INVALID, "a range from %lld to %lld by steps of %lld s", (long long)q->start_s, (long long)q->end_s, (long long)q->step_s);
-    struct promql_expr *e = promql_parse(q->query, r->api.features, err);
+    struct promql_expr *e = promql_parse(q->query, r->web.api.features, err);
     bool ok = e && promql_run(e, &run, out, err);
     promql_expr_free(e);
     return ok;
@@ -422,7 +382,7 @@ static bool add_endpoints(struct query_role *r, struct endpoints_options *e, str
                   { o->strict, true, false },     { o->strict_stores, true, false }, { o->strict_groups, true, true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
-            if (!listed_add(&r->arena, kinds[k].given.v[i], kinds[k].strict, kinds[k].group, kinds[k].strict ? &e->strict : &e->addresses, err))
+            if (!listed_add(r->process.arena, kinds[k].given.v[i], kinds[k].strict, kinds[k].group, kinds[k].strict ? &e->strict : &e->addresses, err))
                 return false;
     return true;
 }
@@ -452,7 +412,7 @@ static bool start_asking(struct query_role *r, struct err *err)
     r->view = (struct view){ .endpoints = r->endpoints, .client = r->client, .tls = r->tls,
                              .timeout_ms = o->timeout_ms, .silence_ms = o->response_timeout_ms,
                              .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
-    r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(&r->arena, &o->replica_labels), .partial = o->partial,
+    r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->process.arena, &o->replica_labels), .partial = o->partial,
                                            .auto_downsampling = o->automatic, .instant_resolution_ms = o->instant_resolution_ms };
     return r->endpoints != NULL;
 }
@@ -461,23 +421,18 @@ static bool start_queries(struct query_role *r, struct err *err)
 {
     const struct query_options_given *o = r->o;
     const struct queries_options q = { .concurrency = o->concurrency > 0 ? (size_t)o->concurrency : QUERIES_RUNNING_MAX, .registry = r->process.registry };
-    r->api = (struct api_v1){ .lookback_ms = o->lookback_ns / 1000000, .timeout_ms = o->timeout_ms, .registry = r->process.registry, .run = api_queries_run,
-                              .run_arg = &r->queries, .view = choose_view, .view_arg = r, .stores = write_stores, .stores_arg = r, .others = write_others,
-                              .version = STR(VERSION_OF_PROMETHEUS), .started = clock_wall(), .features_json = STR("{}"),
-                              .features = role_promql_features(&r->arena, &o->features), .no_cors = o->web.cors_disabled };
-    r->api.flags = flag_values(&r->arena, &command, o, &r->api.flags_count);
-    atomic_store(&r->api.interval_ms, o->interval_ms);
-    r->control.backend = (struct api_backend){ .config = no_config };
-    r->web.v1 = &r->api;
-    r->web.control = &r->control;
-    r->web.get_limit = INT32_MAX;
-    r->web.registry = r->process.registry;
-    r->web.version = STR(TOCSIN_VERSION);
-    struct str prefix = str_trim_set(o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix, STR("/"));
-    r->web.prefix = prefix.n ? arena_printf(&r->arena, "/%.*s", STR_ARG(prefix)) : STR_EMPTY;
-    metric_stats_init(web_metrics, web_metrics_count, &r->web.stats);
-    r->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, r->process.registry);
-    return queries_start(&q, &r->queries.pools[API_V1_QUERIES], err);
+    struct api_v1 *api = &r->web.api;
+    role_web_init(&r->web, &r->process, &command, o->web.route_prefix.n ? o->web.route_prefix : o->web.external_prefix, o->web.cors_disabled,
+                  &o->features);
+    api->lookback_ms = o->lookback_ns / 1000000;
+    api->timeout_ms = o->timeout_ms;
+    atomic_store(&api->interval_ms, o->interval_ms);
+    api->view = choose_view;
+    api->stores = write_stores;
+    api->others = write_others;
+    api->view_arg = api->stores_arg = r;
+    r->web.control.backend.config = no_config;
+    return queries_start(&q, &r->web.queries.pools[API_V1_QUERIES], err);
 }
 
 static int run(const struct command_line *cl)
@@ -485,11 +440,8 @@ static int run(const struct command_line *cl)
     struct query_role *r = MEM_NEW(struct query_role);
     struct err err = { 0 };
     r->o = cl->values;
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    role_process_init(&r->process, &r->o->common);
-    bool ok = start_queries(r, &err) && check_tenancy(r->o, &err) && start_asking(r, &err);
-    web_open(&r->web);
-    ok = ok && role_process_open(&r->process, &r->o->common, handle, r, &err);
+    role_process_init(&r->process, cl);
+    bool ok = start_queries(r, &err) && check_tenancy(r->o, &err) && start_asking(r, &err) && role_process_open(&r->process, &err);
     if (ok)
         r->server = role_grpc_start(&r->o->grpc, (struct store_source){ .open = open_parts, .info = write_info, .ask = ask, .query = serve_query, .arg = r }, r->o->concurrency, &err);
     ok = r->server != NULL;
@@ -501,15 +453,12 @@ static int run(const struct command_line *cl)
         log_error("running command failed", LOG_ERR(&err));
     }
     store_server_stop(r->server);
-    queries_stop(r->queries.pools[API_V1_QUERIES]);
-    query_log_free(r->queries.log);
+    queries_stop(r->web.queries.pools[API_V1_QUERIES]);
     role_process_close(&r->process);
+    role_web_deinit(&r->web);
     endpoints_stop(r->endpoints);
     grpc_client_free(r->client);
-    if (r->tls)
-        tls_client_release(r->tls);
-    metric_stats_deinit(web_metrics, web_metrics_count, &r->web.stats);
-    arena_deinit(&r->arena);
+    tls_client_release(r->tls);
     mem_free(r);
     return ok ? 0 : 1;
 }

@@ -3,7 +3,6 @@
 #include "thanos/reloader.h"
 
 #include "base/log.h"
-#include "base/mem.h"
 #include "base/num.h"
 #include "block/file.h"
 #include "crypto/hash.h"
@@ -195,23 +194,16 @@ void reloader_run(void *reloader)
         }
         buf_deinit(&looks);
     }
+    buf_deinit(&r->looks);
+    buf_deinit(&r->content);
 }
 
-struct reloader *reloader_new(const struct reloader_options *o)
+struct reloader *reloader_new(struct arena *a, const struct reloader_options *o)
 {
     if (o->config_file.n == 0 && o->rule_dirs.n == 0)
         return NULL;
-    struct reloader *r = MEM_NEW(struct reloader);
+    struct reloader *r = ARENA_NEW(a, struct reloader);
     r->o = *o;
     metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
     return r;
-}
-
-void reloader_free(struct reloader *r)
-{
-    if (!r)
-        return;
-    buf_deinit(&r->looks);
-    buf_deinit(&r->content);
-    mem_free(r);
 }

@@ -22,8 +22,7 @@ struct reloader_options {
     struct metric_registry *registry;
 };
 struct reloader;
-struct reloader *reloader_new(const struct reloader_options *o); /* NULL: there is nothing to watch */
+struct reloader *reloader_new(struct arena *a, const struct reloader_options *o); /* NULL: there is nothing to watch */
 void reloader_run(void *reloader); /* until *stop */
-void reloader_free(struct reloader *r); /* NULL is fine */
 
 #endif

@@ -2,6 +2,7 @@
 #include "thanos/role.h"
 
 #include "base/log.h"
+#include "base/version.h"
 #include "crypto/aead.h"
 #include "expfmt/write.h"
 #include "http/compress.h"
@@ -12,6 +13,7 @@
 #include "io/service.h"
 #include "model/duration.h"
 #include "objstore/objstore_config.h"
+#include "process/flag_list.h"
 #include "process/web_access.h"
 #include "promql/promql.h"
 #include "web/web.h"
@@ -36,17 +38,17 @@ static void on_signal(void *arg, int signo)
 {
     struct role_process *p = arg;
     if (signo == SIGHUP) {
-        if (p->hang_up)
-            p->hang_up(p->arg);
+        if (p->reload)
+            reload_ask(p->reload, NULL);
         return;
     }
     log_info("caught signal. Exiting.", LOG_INT("signal", signo));
     role_process_end(p);
 }
 
-void role_process_init(struct role_process *p, const struct role_options *o)
+void role_process_init(struct role_process *p, const struct command_line *cl)
 {
-    *p = (struct role_process){ .grace_ms = o->http_grace_ms };
+    *p = (struct role_process){ .options = cl->values, .arena = cl->arena };
     p->loop = loop_new("main", NULL);
     p->registry = metric_registry_new();
     p->end = (struct loop_call){ .run = stop_loop, .arg = p };
@@ -68,18 +70,18 @@ static void handle(void *arg, struct http_exchange *x)
 {
     struct role_process *p = arg;
     struct str path = x->request.path;
-    if (str_eq(path, STR("/metrics")))
+    const bool asks_ready = str_eq(path, STR("/-/ready"));
+    if (str_eq(path, STR("/metrics"))) {
         answer_metrics(p, x);
-    else if (str_eq(path, STR("/-/healthy")))
-        http_response_text(&x->response, 200, STR("text/plain; charset=utf-8"), STR("OK"));
-    else if (str_eq(path, STR("/-/ready")) && atomic_load(&p->ready))
-        http_response_text(&x->response, 200, STR("text/plain; charset=utf-8"), STR("OK"));
-    else if (str_eq(path, STR("/-/ready")))
-        http_response_text(&x->response, 503, STR("text/plain; charset=utf-8"), STR("NOT OK"));
-    else if (p->handle && p->handle(p->arg, x))
+    } else if (asks_ready || str_eq(path, STR("/-/healthy"))) {
+        const bool ok = !asks_ready || atomic_load(&p->ready);
+        http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"), ok ? STR("OK") : STR("NOT OK"));
+    } else if (p->web) {
+        web_access_serve(p->web, x);
         return;
-    else
+    } else {
         http_answer_error(&x->response, 404, STR("404 page not found"));
+    }
     http_exchange_finish(x);
 }
 
@@ -88,10 +90,9 @@ static bool is_vital(const struct http_request *req)
     return str_starts(req->path, STR("/-/"));
 }
 
-bool role_process_open(struct role_process *p, const struct role_options *o, role_handle *own, void *arg, struct err *err)
+bool role_process_open(struct role_process *p, struct err *err)
 {
-    p->handle = own;
-    p->arg = arg;
+    const struct role_options *o = p->options;
     crypto_init();
     p->signals = signals_new(p->loop, on_signal, p, err);
     if (!p->signals)
@@ -130,7 +131,7 @@ void role_process_deafen(struct role_process *p)
 {
     if (!p->server)
         return;
-    (void)http_server_stop(p->server, p->grace_ms);
+    (void)http_server_stop(p->server, p->options->http_grace_ms);
     http_server_free(p->server);
     p->server = NULL;
 }
@@ -142,6 +143,29 @@ void role_process_close(struct role_process *p)
     signals_free(p->signals);
     loop_free(p->loop);
     metric_registry_free(p->registry);
+}
+
+void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags, struct str prefix, bool no_cors,
+                   const struct str_list *features)
+{
+    const struct str_list names = role_split_lists(p->arena, features);
+    w->api = (struct api_v1){ .registry = p->registry, .run = api_queries_run, .run_arg = &w->queries, .no_cors = no_cors,
+                              .version = STR(VERSION_OF_PROMETHEUS), .started = clock_wall(), .features_json = STR("{}") };
+    for (size_t i = 0; i < names.n; i++)
+        w->api.features |= promql_feature(names.v[i]);
+    w->api.flags = flag_values(p->arena, flags, p->options, &w->api.flags_count);
+    w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, p->registry);
+    w->door = (struct web){ .v1 = &w->api, .control = &w->control, .get_limit = INT32_MAX, .registry = p->registry,
+                            .version = STR(TOCSIN_VERSION), .prefix = web_prefix(p->arena, prefix) };
+    metric_stats_init(web_metrics, web_metrics_count, &w->door.stats);
+    web_open(&w->door);
+    p->web = &w->door;
+}
+
+void role_web_deinit(struct role_web *w)
+{
+    query_log_free(w->queries.log);
+    metric_stats_deinit(web_metrics, web_metrics_count, &w->door.stats);
 }
 
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
@@ -156,15 +180,6 @@ struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
             if (str_trim(part).n)
                 v[n++] = str_trim(part);
     return (struct str_list){ v, n };
-}
-
-unsigned role_promql_features(struct arena *a, const struct str_list *lists)
-{
-    struct str_list names = role_split_lists(a, lists);
-    unsigned features = 0;
-    for (size_t i = 0; i < names.n; i++)
-        features |= promql_feature(names.v[i]);
-    return features;
 }
 
 bool role_text(struct arena *a, const char *flag, struct str text, struct str file, struct str *out, struct err *err)
@@ -202,16 +217,4 @@ bool role_time(const char *flag, struct str text, int64_t *t, bool *moves, struc
         return err_set(err, ERR_INVALID, "--%s: \"%.*s\" is neither a time (RFC 3339) nor a duration", flag, STR_ARG(text));
     *t = back ? -ms : ms;
     return true;
-}
-
-static void finish_call(struct api_call *c)
-{
-    http_exchange_finish(c->carrier);
-}
-
-void role_web_handle(struct web *w, struct http_exchange *x)
-{
-    struct web_call *c = ARENA_NEW(x->request.arena, struct web_call);
-    c->call = (struct api_call){ .req = &x->request, .res = &x->response, .carrier = x, .finish = finish_call, .now = clock_wall() };
-    web_handle(w, c);
 }

@@ -3,7 +3,7 @@
  *
  *     struct x_options { struct role_options common; ... };        flags: ROLE_FLAGS(struct x_options, common), then its own
  *     int run(const struct command_line *cl)
- *         role_process_open(&p, &o->common, handle, arg, &err)     answers probes from now on, is not ready
+ *         role_process_open(&p, &err)                              answers probes from now on, is not ready
  *         ... start threads ...
  *         role_process_ready(&p, true)
  *         role_process_wait(&p)                                    until a signal, or role_process_end()
@@ -19,6 +19,9 @@
 #include "io/loop.h"
 #include "io/process_metrics.h"
 #include "io/signals.h"
+#include "process/api_queries.h"
+#include "process/reload.h"
+#include "web/web.h"
 
 #include <stdatomic.h>
 
@@ -70,11 +73,7 @@ struct role_web_options {
     ROLE_FLAG(type, STR, web.route_prefix, "web.route-prefix", "", "Prefix for API and UI endpoints."),                                  \
     ROLE_FLAG(type, BOOL, web.cors_disabled, "web.disable-cors", "false", "Whether to disable CORS headers to be set by Thanos.")
 
-struct web;
 struct web_access;
-/* A request that is none of /metrics, /-/healthy, /-/ready. True: it was taken, and will be finished. Any thread. */
-typedef bool role_handle(void *arg, struct http_exchange *x);
-void role_web_handle(struct web *w, struct http_exchange *x); /* for those of roles with pages: takes every request */
 
 struct role_process {
     struct loop *loop;
@@ -84,25 +83,35 @@ struct role_process {
     struct web_access *access;
     struct process_stats stats;
     struct loop_call end;
-    int64_t grace_ms;
-    role_handle *handle;
-    void (*hang_up)(void *arg); /* SIGHUP, on the loop; set before role_process_open(). NULL: nothing happens */
-    void *arg;
+    const struct role_options *options;
+    struct arena *arena;   /* the command line's, which lives as long as the process */
+    struct web *web;       /* takes all but /metrics, /-/healthy and /-/ready; NULL: there is nothing else */
+    struct reload *reload; /* is asked at SIGHUP; NULL: nothing happens. Both are set before role_process_open() */
     atomic_bool ready, ending;
 };
 /* Makes loop and registry. Cannot fail. */
-void role_process_init(struct role_process *p, const struct role_options *o);
-/* Binds and listens. `handle` may be NULL. */
-MUST_CHECK bool role_process_open(struct role_process *p, const struct role_options *o, role_handle *handle, void *arg, struct err *err);
+void role_process_init(struct role_process *p, const struct command_line *cl);
+MUST_CHECK bool role_process_open(struct role_process *p, struct err *err); /* binds and listens */
 void role_process_ready(struct role_process *p, bool ready); /* any thread */
 void role_process_wait(struct role_process *p); /* until SIGTERM, SIGINT or role_process_end() */
 void role_process_end(struct role_process *p);  /* any thread, any number of times */
 void role_process_deafen(struct role_process *p); /* what handles requests is about to go: those under way end, and no more come */
 void role_process_close(struct role_process *p); /* whatever was opened; threads that use the registry have ended */
 
+/* Prometheus's API and the pages, of roles that have them. */
+struct role_web {
+    struct web door;
+    struct api control;
+    struct api_v1 api;
+    struct api_queries queries;
+};
+/* Fills what those have in common, and makes it the process's. `flags` have filled its options. */
+void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags, struct str prefix, bool no_cors,
+                   const struct str_list *features);
+void role_web_deinit(struct role_web *w); /* once the process is deaf and the queries have stopped */
+
 /* The parts of comma separated lists, all behind each other: "a,b" "c" is a, b, c. In the arena. */
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists);
-unsigned role_promql_features(struct arena *a, const struct str_list *lists); /* those that --enable-feature names */
 
 /* What --FLAG says, or the file that --FLAG-file names, in the arena; empty: neither is given. ERR_INVALID: both are. */
 MUST_CHECK bool role_text(struct arena *a, const char *flag, struct str text, struct str file, struct str *out, struct err *err);

@@ -61,23 +61,21 @@ static const struct bind_type selector_bind = BIND_TYPE("selector", struct selec
 bool role_selector_read(struct role_selector *s, struct str text, struct str file, struct err *err)
 {
     struct str yaml;
-    struct yaml_doc doc = { 0 };
     struct selector_list list = { 0 };
     arena_init(&s->arena, ARENA_NO_LIMIT);
     if (!role_text_expanded(&s->arena, "selector.relabel-config", text, file, &yaml, err))
         return false;
-    bool ok = yaml_parse(&doc, yaml, err);
-    if (ok && doc.root) {
+    bool ok = yaml_parse(&s->doc, yaml, err);
+    if (ok && s->doc.root) {
         /* The text is a list; tables read objects. */
         const struct yaml_node key = { .kind = YAML_STRING, .line = 1, .column = 1, .text = STR("rules") };
-        const struct yaml_pair pair = { .key = &key, .value = doc.root };
+        const struct yaml_pair pair = { .key = &key, .value = s->doc.root };
         const struct yaml_node root = { .kind = YAML_MAPPING, .line = 1, .column = 1, .n = 1, .pairs = &pair };
         struct binding b = { .arena = &s->arena, .ignores_unknown = true };
         ok = bind_document(&b, &selector_bind, &root, &list, err) && relabel_rules_finish(list.rules, list.rules_count, NAMES_UTF8, err);
     }
     s->rules = list.rules;
     s->count = list.rules_count;
-    s->doc = doc;
     return ok || err_wrap(err, "--selector.relabel-config");
 }
 
@@ -85,7 +83,6 @@ void role_selector_release(struct role_selector *s)
 {
     for (size_t i = 0; i < s->count; i++)
         relabel_rule_deinit(&s->rules[i]);
-    if (s->doc.arena.head)
-        yaml_doc_deinit(&s->doc);
+    yaml_doc_deinit(&s->doc);
     arena_deinit(&s->arena);
 }

@@ -10,15 +10,14 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "base/version.h"
 #include "discovery/stats.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
 #include "io/http_blocking.h"
 #include "io/thread.h"
 #include "process/alert_delivery.h"
-#include "process/flag_list.h"
 #include "process/own_api.h"
+#include "process/process.h"
 #include "process/remote_sending.h"
 #include "process/rules_thread.h"
 #include "shipper/shipper.h"
@@ -121,10 +120,10 @@ static const struct metric_desc descs[] = {
 
 struct rule_role {
     const struct rule_options_given *o;
-    struct arena arena;
     struct role_process process;
     struct role_bucket bucket;
-    struct options server; /* as a server's command line would have them */
+    struct options server_options; /* as a server's command line would have them */
+    struct process server;
     struct yaml_doc queriers_doc, alertmanagers_doc, relabel_doc, write_doc;
     struct labels labels;
     struct buf config; /* the text */
@@ -134,16 +133,12 @@ struct rule_role {
     struct tsdb *db;
     bool is_stateless; /* --remote-write.config: the store only remembers for how long alerts have waited */
     struct remote_sending *sending;
-    struct api_queries queries;
     struct discovery_stats *discovery;
-    struct reload *reload;
     struct alert_delivery *delivery;
     struct rules_thread *rules;
     struct store_server *store;
     struct thread maintainer, uploader;
-    struct api control;
-    struct api_v1 api;
-    struct web web;
+    struct role_web web;
     struct ruler_stats stats;
     _Atomic bool stop;
 };
@@ -169,32 +164,20 @@ static void count_rules(void *stats, void *arg)
 
 /* ---- HTTP ---- */
 
-static bool handle(void *arg, struct http_exchange *x)
-{
-    struct rule_role *r = arg;
-    role_web_handle(&r->web, x);
-    return true;
-}
-
 static const struct config *config_now(void *arg)
 {
-    return reload_config(((struct rule_role *)arg)->reload);
+    return reload_config(((struct rule_role *)arg)->process.reload);
 }
 
 static void ask_control(void *arg, struct api_ask *q)
 {
     struct rule_role *r = arg;
     if (q->what == API_RELOAD) {
-        reload_ask(r->reload, q);
+        reload_ask(r->process.reload, q);
         return;
     }
     q->ok = err_set(&q->err, ERR_UNAVAILABLE, "a ruler has none of that");
     q->done(q);
-}
-
-static void hang_up(void *arg)
-{
-    reload_ask(((struct rule_role *)arg)->reload, NULL);
 }
 
 /* ---- StoreAPI ---- */
@@ -208,7 +191,7 @@ static bool open_parts(void *arg, struct arena *a, const struct store_request *q
     part->external = r->labels;
     *v = part;
     *n = 1;
-    return storage_querier(r->api.local, a, q->mint, q->maxt, &part->querier, err);
+    return storage_querier(r->web.api.local, a, q->mint, q->maxt, &part->querier, err);
 }
 
 static void tell(void *arg, struct arena *a, struct store_info *out)
@@ -220,7 +203,7 @@ static void tell(void *arg, struct arena *a, struct store_info *out)
         return;
     }
     *span = (struct store_span){ .labels = r->labels, .maxt = INT64_MAX };
-    if (!storage_start_time(r->api.local, &span->mint))
+    if (!storage_start_time(r->web.api.local, &span->mint))
         span->mint = INT64_MIN;
     *out = (struct store_info){ .component = STR("rule"), .spans = span, .spans_count = 1, .mint = span->mint, .maxt = span->maxt, .has_store = true,
                                 .strips_replicas = true, .has_rules = true, .has_status = true };
@@ -230,7 +213,7 @@ static bool ask(void *arg, struct arena *a, struct str path, struct str *data, s
 {
     struct rule_role *r = arg;
     *external = r->labels;
-    return own_api_get(&r->api, NULL, a, path, data, err);
+    return own_api_get(&r->web.api, NULL, a, path, data, err);
 }
 
 /* ---- background ---- */
@@ -268,24 +251,24 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
 {
     const struct rule_options_given *o = r->o;
     struct str yaml;
-    if (!role_text_expanded(&r->arena, "query.config", o->query_config, o->query_config_file, &yaml, err))
+    if (!role_text_expanded(r->process.arena, "query.config", o->query_config, o->query_config_file, &yaml, err))
         return false;
     if (yaml.n && (o->queries.n || o->query_files.n || o->grpc_queries.n))
         return err_set(err, ERR_INVALID, "--query/--query.sd-files/--grpc-query-endpoint and --query.config* parameters cannot be defined at the same time");
     if (yaml.n)
-        return ruler_queriers_read(&r->arena, &r->queriers_doc, yaml, out, err) || err_wrap(err, "query configuration");
+        return ruler_queriers_read(r->process.arena, &r->queriers_doc, yaml, out, err) || err_wrap(err, "query configuration");
     if (o->queries.n == 0 && o->query_files.n == 0 && o->grpc_queries.n == 0)
         return err_set(err, ERR_INVALID, "no query configuration parameter was given");
-    out->v = arena_alloc_array(&r->arena, o->queries.n + 2, sizeof *out->v);
+    out->v = arena_alloc_array(r->process.arena, o->queries.n + 2, sizeof *out->v);
     for (; out->n < o->queries.n; out->n++) {
         for (size_t i = 0; i < out->n; i++)
             if (str_eq(o->queries.v[i], o->queries.v[out->n]))
                 return err_set(err, ERR_INVALID, "Address %.*s is duplicated for --query flag.", STR_ARG(o->queries.v[i]));
-        if (!ruler_querier_parse(&r->arena, o->queries.v[out->n], &out->v[out->n], err))
+        if (!ruler_querier_parse(r->process.arena, o->queries.v[out->n], &out->v[out->n], err))
             return false;
     }
     if (o->query_files.n) {
-        struct ruler_files *files = ARENA_NEW(&r->arena, struct ruler_files);
+        struct ruler_files *files = ARENA_NEW(r->process.arena, struct ruler_files);
         files->files = o->query_files;
         out->v[out->n++] = (struct ruler_peers){ .scheme = STR("http"), .files = files, .files_count = 1 };
     }
@@ -298,15 +281,15 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
 {
     const struct rule_options_given *o = r->o;
     struct str yaml;
-    if (!role_text_expanded(&r->arena, "alertmanagers.config", o->alert_config, o->alert_config_file, &yaml, err))
+    if (!role_text_expanded(r->process.arena, "alertmanagers.config", o->alert_config, o->alert_config_file, &yaml, err))
         return false;
     if (yaml.n && o->alertmanagers.n)
         return err_set(err, ERR_INVALID, "--alertmanagers.url and --alertmanagers.config* parameters cannot be defined at the same time");
     if (yaml.n)
-        return ruler_alertmanagers_read(&r->arena, &r->alertmanagers_doc, yaml, out, err) || err_wrap(err, "--alertmanagers.config");
-    out->v = arena_alloc_array(&r->arena, o->alertmanagers.n, sizeof *out->v);
+        return ruler_alertmanagers_read(r->process.arena, &r->alertmanagers_doc, yaml, out, err) || err_wrap(err, "--alertmanagers.config");
+    out->v = arena_alloc_array(r->process.arena, o->alertmanagers.n, sizeof *out->v);
     for (; out->n < o->alertmanagers.n; out->n++)
-        if (!ruler_alertmanager_parse(&r->arena, o->alertmanagers.v[out->n], o->alert_timeout_ns / 1000000, &out->v[out->n], err))
+        if (!ruler_alertmanager_parse(r->process.arena, o->alertmanagers.v[out->n], o->alert_timeout_ns / 1000000, &out->v[out->n], err))
             return false;
     if (out->n == 0)
         log_warn("no alertmanager configured");
@@ -316,14 +299,13 @@ static bool read_alertmanagers(struct rule_role *r, struct ruler_peers_list *out
 static bool read_remote_write(struct rule_role *r, const struct yaml_node **out, struct err *err)
 {
     struct str yaml;
-    if (!role_text_expanded(&r->arena, "remote-write.config", r->o->write_config, r->o->write_config_file, &yaml, err))
+    if (!role_text_expanded(r->process.arena, "remote-write.config", r->o->write_config, r->o->write_config_file, &yaml, err))
         return false;
     if (str_trim(yaml).n == 0)
         return true;
     if (!yaml_parse(&r->write_doc, yaml, err))
         return err_wrap(err, "--remote-write.config");
-    const struct yaml_node *root = r->write_doc.root;
-    *out = root && root->kind == YAML_MAPPING ? yaml_get(root, STR("remote_write")) : NULL;
+    *out = yaml_get(r->write_doc.root, STR("remote_write"));
     r->is_stateless = *out != NULL;
     return *out || err_set(err, ERR_INVALID, "--remote-write.config: a section `remote_write` is expected");
 }
@@ -334,7 +316,7 @@ static bool write_config(struct rule_role *r, struct err *err)
     struct ruler_config c = { .labels = r->labels, .dropped = o->label_drop, .interval_ms = o->interval_ns / 1000000,
                               .query_offset_ms = o->offset_ns / 1000000 };
     struct str relabel;
-    if (!read_alertmanagers(r, &c.alertmanagers, err) || !role_text_expanded(&r->arena, "alert.relabel-config", o->relabel, o->relabel_file, &relabel, err))
+    if (!read_alertmanagers(r, &c.alertmanagers, err) || !role_text_expanded(r->process.arena, "alert.relabel-config", o->relabel, o->relabel_file, &relabel, err))
         return false;
     if (relabel.n && !yaml_parse(&r->relabel_doc, relabel, err))
         return err_wrap(err, "--alert.relabel-config");
@@ -364,15 +346,18 @@ static void reloaded(void *arg, bool ok, wall_ms at)
     gauge_set(&r->stats.reload_time, (double)at / 1000);
 }
 
-static void fill_options(struct rule_role *r)
+static void be_a_server(struct rule_role *r)
 {
     const struct rule_options_given *o = r->o;
-    r->server = (struct options){
+    r->server_options = (struct options){
         .rules_resend_delay_ms = o->resend_ns / 1000000, .rules_for_outage_tolerance_ms = o->outage_ns / 1000000,
         .rules_for_grace_period_ms = o->grace_ns / 1000000, .rules_max_concurrent_evals = o->concurrency, .query_timeout_ms = QUERY_TIMEOUT_MS,
         .alertmanager_queue_capacity = 10000, .alertmanager_batch_size = 100, .alertmanager_drain_on_shutdown = true,
         .tsdb_path = o->data_dir, .remote_flush_deadline_ms = DRAIN_MS,
     };
+    r->process.reload = reload_new(&(struct reload_options){ .loop = r->process.loop, .load = load, .arg = r, .path = STR("flags") });
+    r->server = (struct process){ .options = &r->server_options, .is_ruler = true, .external_url = o->alert_url, .fs = fs_posix(),
+                                  .seed = (uint64_t)clock_wall().ns, .reload = r->process.reload, .registry = r->process.registry };
 }
 
 /* ---- start ---- */
@@ -410,30 +395,23 @@ static bool start_queries(struct rule_role *r, struct err *err)
     const struct queriers_options q = { .peers = peers, .line = r->line, .get = str_eq(o->query_method, STR("GET")), .plain = o->only_prometheus,
                                         .dns_ms = o->query_dns_ns / 1000000, .timeout_ms = QUERY_TIMEOUT_MS, .stop = &r->stop, .registry = r->process.registry };
     r->queriers = queriers_new(&q, err);
-    r->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, r->process.registry);
     const struct queries_options pool = { .concurrency = SERIES_CONCURRENT, .rule_threads = SERIES_CONCURRENT, .registry = r->process.registry };
-    return r->queriers && queries_start(&pool, &r->queries.pools[API_V1_QUERIES], err);
+    return r->queriers && queries_start(&pool, &r->web.queries.pools[API_V1_QUERIES], err);
 }
 
 static bool start_rules(struct rule_role *r, struct err *err)
 {
-    const struct remote_sending_options sending = { .options = &r->server, .db = r->db, .fs = fs_posix(), .registry = r->process.registry, .reload = r->reload };
-    if (r->is_stateless && !remote_sending_start(&sending, &r->sending, err))
+    struct rules_thread_options rules = { .process = &r->server, .features = r->web.api.features, .concurrent = r->o->concurrency > 1,
+                                          .storage = tsdb_storage(r->db), .ask = queriers_ask, .ask_arg = r->queriers,
+                                          .queries = &r->web.queries };
+    if ((r->is_stateless && !remote_sending_start(&r->server, r->db, &r->sending, err)) ||
+        !ruler_template_split(r->o->alert_template, &rules.graph_before, &rules.graph_after, err))
         return false;
-    const struct alert_delivery_options delivery = { .options = &r->server, .fs = fs_posix(), .reload = r->reload, .registry = r->process.registry,
-                                                     .discovery_stats = r->discovery, .is_ruler = true };
-    struct str before, after;
-    if (!ruler_template_split(r->o->alert_template, &before, &after, err))
-        return false;
-    r->delivery = alert_delivery_start(&delivery, err);
+    r->discovery = discovery_stats_new(r->process.registry);
+    r->delivery = alert_delivery_start(&r->server, r->discovery, err);
     if (!r->delivery)
         return false;
-    const struct rules_thread_options rules = {
-        .graph_before = before, .graph_after = after,
-        .options = &r->server, .fs = fs_posix(), .external_url = r->o->alert_url, .features = r->api.features, .concurrent = r->o->concurrency > 1,
-        .seed = (uint64_t)clock_wall().ns, .storage = r->api.local, .ask = queriers_ask, .ask_arg = r->queriers, .queries = &r->queries,
-        .sink = alert_delivery_sink(r->delivery), .reload = r->reload, .registry = r->process.registry,
-    };
+    rules.sink = alert_delivery_sink(r->delivery);
     r->rules = rules_thread_start(&rules, err);
     return r->rules != NULL;
 }
@@ -443,56 +421,34 @@ static void alertmanagers(void *arg, struct arena *a, struct forward_places *out
     alert_delivery_places(((struct rule_role *)arg)->delivery, a, out);
 }
 
-static void open_web(struct rule_role *r)
+static bool open_web(struct rule_role *r, struct err *err)
 {
-    struct str prefix = str_trim_set(r->o->web.route_prefix, STR("/"));
-    r->api.flags = flag_values(&r->arena, &command, r->o, &r->api.flags_count);
-    r->api.rules = rules_thread_list;
-    r->api.rules_arg = r->rules;
-    r->api.alertmanagers = alertmanagers;
-    r->api.alertmanagers_arg = r;
-    r->control.backend = (struct api_backend){ .arg = r, .ask = ask_control, .config = config_now };
-    r->web.v1 = &r->api;
-    r->web.control = &r->control;
-    r->web.lifecycle_open = true;
-    r->web.get_limit = INT32_MAX;
-    r->web.registry = r->process.registry;
-    r->web.version = STR(TOCSIN_VERSION);
-    r->web.prefix = prefix.n ? arena_printf(&r->arena, "/%.*s", STR_ARG(prefix)) : STR_EMPTY;
-    metric_stats_init(web_metrics, web_metrics_count, &r->web.stats);
-    web_open(&r->web);
+    struct api_v1 *api = &r->web.api;
+    api->storage = api->local = tsdb_storage(r->db);
+    api->ruler = &r->labels;
+    api->rules = rules_thread_list;
+    api->rules_arg = r->rules;
+    api->alertmanagers = alertmanagers;
+    api->alertmanagers_arg = r;
+    r->web.control.backend = (struct api_backend){ .arg = r, .ask = ask_control, .config = config_now };
+    r->web.door.lifecycle_open = true;
+    return role_process_open(&r->process, err);
 }
 
 static bool start(struct rule_role *r, struct err *err)
 {
-    const struct reload_options reload = { .loop = r->process.loop, .load = load, .arg = r, .path = STR("flags") };
     struct config *c;
-    fill_options(r);
-    r->reload = reload_new(&reload);
-    reload_add(r->reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
+    be_a_server(r);
+    role_web_init(&r->web, &r->process, &command, r->o->web.route_prefix, r->o->web.cors_disabled, &r->o->features);
+    reload_add(r->process.reload, &(struct reload_participant){ .arg = r, .ended = reloaded });
     metric_registry_add(r->process.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
-    if (!ruler_labels_parse(&r->arena, &r->o->labels, &r->labels, err) || !write_config(r, err) || !load(r, &c, err))
+    if (!ruler_labels_parse(r->process.arena, &r->o->labels, &r->labels, err) || !write_config(r, err) || !load(r, &c, err))
         return false;
-    if (!start_queries(r, err) || !open_store(r, err)) {
+    if (!start_queries(r, err) || !open_store(r, err) || !start_rules(r, err) || !open_web(r, err)) {
         config_release(c);
         return false;
     }
-    r->discovery = discovery_stats_new(r->process.registry);
-    r->api = (struct api_v1){ .storage = tsdb_storage(r->db), .local = tsdb_storage(r->db), .registry = r->process.registry,
-                              .features = role_promql_features(&r->arena, &r->o->features), .no_cors = r->o->web.cors_disabled,
-                              .run = api_queries_run, .run_arg = &r->queries, .version = STR(VERSION_OF_PROMETHEUS), .started = clock_wall(),
-                              .features_json = STR("{}"), .ruler = &r->labels };
-    if (!start_rules(r, err)) {
-        config_release(c);
-        return false;
-    }
-    open_web(r);
-    r->process.hang_up = hang_up;
-    if (!role_process_open(&r->process, &r->o->common, handle, r, err)) {
-        config_release(c);
-        return false;
-    }
-    if (!reload_first(r->reload, c, err))
+    if (!reload_first(r->process.reload, c, err))
         return false;
     const struct store_source source = { .open = open_parts, .info = tell, .ask = ask, .arg = r, .is_leaf = true };
     r->store = role_grpc_start(&r->o->grpc, source, SERIES_CONCURRENT, err);
@@ -501,7 +457,7 @@ static bool start(struct rule_role *r, struct err *err)
 
 static void stop(struct rule_role *r)
 {
-    reload_stop(r->reload);
+    reload_stop(r->process.reload);
     store_server_stop(r->store);
     role_process_deafen(&r->process);
     atomic_store(&r->stop, true);
@@ -510,27 +466,23 @@ static void stop(struct rule_role *r)
     rules_thread_stop(r->rules);
     alert_delivery_stop(r->delivery, DRAIN_MS);
     remote_sending_stop(r->sending);
-    queries_stop(r->queries.pools[API_V1_QUERIES]);
+    queries_stop(r->web.queries.pools[API_V1_QUERIES]);
     thread_join(&r->maintainer);
     thread_join(&r->uploader);
-    reload_free(r->reload);
-    if (r->db)
-        tsdb_close(r->db);
-    query_log_free(r->queries.log);
+    reload_free(r->process.reload);
+    tsdb_close(r->db);
     role_process_close(&r->process);
+    role_web_deinit(&r->web);
     discovery_stats_free(r->discovery);
     queriers_free(r->queriers);
     shipper_free(r->shipper);
     role_bucket_close(&r->bucket);
     http_blocking_free(r->line);
-    metric_stats_deinit(web_metrics, web_metrics_count, &r->web.stats);
     metric_stats_deinit(descs, ARRAY_LEN(descs), &r->stats);
     struct yaml_doc *const docs[] = { &r->queriers_doc, &r->alertmanagers_doc, &r->relabel_doc, &r->write_doc };
     for (size_t i = 0; i < ARRAY_LEN(docs); i++)
-        if (docs[i]->arena.head)
-            yaml_doc_deinit(docs[i]);
+        yaml_doc_deinit(docs[i]);
     buf_deinit(&r->config);
-    arena_deinit(&r->arena);
 }
 
 static int run(const struct command_line *cl)
@@ -538,9 +490,8 @@ static int run(const struct command_line *cl)
     struct rule_role *r = MEM_NEW(struct rule_role);
     struct err err = { 0 };
     r->o = cl->values;
-    arena_init(&r->arena, ARENA_NO_LIMIT);
     metric_stats_init(descs, ARRAY_LEN(descs), &r->stats);
-    role_process_init(&r->process, &r->o->common);
+    role_process_init(&r->process, cl);
     r->line = http_blocking_new("rule", STR("thanos-rule/" TOCSIN_VERSION));
     bool ok = start(r, &err);
     if (ok) {

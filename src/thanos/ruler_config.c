@@ -69,7 +69,7 @@ bool ruler_alertmanagers_read(struct arena *a, struct yaml_doc *doc, struct str 
         if (!str_eq(root->pairs[i].key->text, STR("alertmanagers")))
             return err_set_at(err, ERR_INVALID, root->pairs[i].key->line, 0, "line %u: field %.*s not found in type alert.AlertingConfig",
                               root->pairs[i].key->line, STR_ARG(root->pairs[i].key->text));
-    if (!read_list(a, &alertmanager_bind, root && root->kind == YAML_MAPPING ? yaml_get(root, STR("alertmanagers")) : NULL, out, err))
+    if (!read_list(a, &alertmanager_bind, yaml_get(root, STR("alertmanagers")), out, err))
         return false;
     for (size_t i = 0; i < out->n; i++)
         if (!str_eq(out->v[i].api_version, STR("v2")))

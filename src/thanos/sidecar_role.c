@@ -91,7 +91,6 @@ struct sidecar {
     const struct sidecar_options *o;
     struct role_process process;
     struct role_bucket bucket;
-    struct arena arena;
     struct yaml_doc client_doc;
     struct client_file client;
     struct http_blocking *line;
@@ -302,8 +301,8 @@ static bool read_client(struct sidecar *s, struct err *err)
 {
     const struct sidecar_options *o = s->o;
     struct str yaml;
-    struct binding b = { .arena = &s->arena, .ignores_unknown = true };
-    bool ok = role_text(&s->arena, "prometheus.http-client", o->client, o->client_file, &yaml, err) && yaml_parse(&s->client_doc, yaml, err) &&
+    struct binding b = { .arena = s->process.arena, .ignores_unknown = true };
+    bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file, &yaml, err) && yaml_parse(&s->client_doc, yaml, err) &&
               bind_document(&b, &client_bind, s->client_doc.root, &s->client, err) && http_client_config_check(&b, &s->client.http, err) &&
               http_client_config_check_build(&s->client.http, err);
     return ok || err_wrap(err, "--prometheus.http-client");
@@ -332,15 +331,15 @@ static bool start(struct sidecar *s, struct err *err)
         return false;
     const struct prometheus_api_options api = { .line = s->line, .url = o->url, .http = &s->client.http, .timeout_ms = o->config_timeout_ns / 1000000,
                                                 .stop = &s->stop };
-    s->api = prometheus_api_new(&api);
+    s->api = prometheus_api_new(s->process.arena, &api);
     metric_registry_add(s->process.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
     const struct reloader_options reload = {
         .fs = fs_posix(), .config_file = o->reload_config, .output_file = o->reload_output, .rule_dirs = o->reload_rules,
         .watch_ms = o->reload_watch_ns / 1000000, .retry_ms = o->reload_retry_ns / 1000000, .api = s->api, .line = s->line, .stop = &s->stop,
         .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY, .registry = s->process.registry,
     };
-    s->reloader = reloader_new(&reload);
-    return role_process_open(&s->process, &o->common, NULL, NULL, err) && thread_start(&s->watcher, "prometheus", watch, s, err) &&
+    s->reloader = reloader_new(s->process.arena, &reload);
+    return role_process_open(&s->process, err) && thread_start(&s->watcher, "prometheus", watch, s, err) &&
            (!s->reloader || thread_start(&s->reloading, "reload", reloader_run, s->reloader, err)) &&
            (!s->shipper || thread_start(&s->uploader, "ship", upload, s, err));
 }
@@ -356,16 +355,12 @@ static void stop(struct sidecar *s)
     loop_turn(s->process.loop, 0); /* `known` may have been posted */
     store_server_stop(s->server);
     role_process_close(&s->process);
-    reloader_free(s->reloader);
-    prometheus_api_free(s->api);
     shipper_free(s->shipper);
     role_bucket_close(&s->bucket);
     http_blocking_free(s->line);
     labels_free(s->labels);
     lock_deinit(&s->lock);
-    if (s->client_doc.arena.head)
-        yaml_doc_deinit(&s->client_doc);
-    arena_deinit(&s->arena);
+    yaml_doc_deinit(&s->client_doc);
 }
 
 static int run(const struct command_line *cl)
@@ -374,8 +369,7 @@ static int run(const struct command_line *cl)
     struct err err = { 0 };
     s.known = (struct loop_call){ .run = serve, .arg = &s };
     lock_init(&s.lock);
-    arena_init(&s.arena, ARENA_NO_LIMIT);
-    role_process_init(&s.process, &s.o->common);
+    role_process_init(&s.process, cl);
     s.line = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
     bool ok = start(&s, &err);
     if (ok)

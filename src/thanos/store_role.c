@@ -6,8 +6,8 @@
 #include "bucketstore/bucketstore.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
-#include "io/thread.h"
 #include "io/writable.h"
+#include "process/loop_thread.h"
 #include "process/store_server.h"
 #include "thanos/role_bucket.h"
 #include "thanos/role_grpc.h"
@@ -79,41 +79,25 @@ struct store_role {
     struct role_selector selector;
     struct bucket_store *store;
     struct store_server *server;
-    struct thread round;
-    struct loop_call round_ended;
+    struct loop *loop; /* of the rounds */
+    struct loop_thread rounds;
     struct loop_timer next;
-    struct err err;
-    bool ok, ending;
 };
+
+#define RETRY_MS 5000 /* while it was never done */
 
 static void run_round(void *arg)
 {
     struct store_role *r = arg;
-    r->ok = bucket_store_sync(r->store, clock_wall_ms(), &r->err);
-    loop_post(r->process.loop, &r->round_ended);
-}
-
-static void start_round(void *arg)
-{
-    struct store_role *r = arg;
-    if (!thread_start(&r->round, "sync", run_round, r, &r->err))
-        role_process_end(&r->process);
-}
-
-#define RETRY_MS 5000 /* while it was never done */
-
-static void end_round(void *arg)
-{
-    struct store_role *r = arg;
-    thread_join(&r->round);
-    r->round = (struct thread){ 0 };
-    if (r->ending)
+    struct err err = { 0 };
+    const bool ok = bucket_store_sync(r->store, clock_wall_ms(), &err);
+    if (atomic_load(&r->process.ending))
         return;
-    if (r->ok)
+    if (ok)
         role_process_ready(&r->process, true);
     else
-        log_error("syncing blocks failed; it is tried again", LOG_ERR(&r->err));
-    loop_timer_in(r->process.loop, &r->next, r->ok || atomic_load(&r->process.ready) ? r->o->sync_ns / 1000000 : RETRY_MS);
+        log_error("syncing blocks failed; it is tried again", LOG_ERR(&err));
+    loop_timer_in(r->loop, &r->next, atomic_load(&r->process.ready) ? r->o->sync_ns / 1000000 : RETRY_MS);
 }
 
 static bool open_store(struct store_role *r, struct err *err)
@@ -142,26 +126,21 @@ static bool open_store(struct store_role *r, struct err *err)
 
 static int run(const struct command_line *cl)
 {
-    struct store_role r = { .o = cl->values };
+    struct store_role r = { .o = cl->values, .loop = loop_new("sync", NULL), .next = { .fire = run_round, .arg = &r } };
     struct err err = { 0 };
-    r.round_ended = (struct loop_call){ .run = end_round, .arg = &r };
-    r.next = (struct loop_timer){ .fire = start_round, .arg = &r };
-    role_process_init(&r.process, &r.o->common);
+    role_process_init(&r.process, cl);
+    loop_timer_in(r.loop, &r.next, 0);
     bool ok = role_bucket_open(&r.bucket, &r.o->bucket, r.process.registry, "store", (int)r.o->meta_concurrency, &err) &&
-              role_selector_read(&r.selector, r.o->relabel, r.o->relabel_file, &err) &&
-              role_process_open(&r.process, &r.o->common, NULL, NULL, &err) && open_store(&r, &err);
+              role_selector_read(&r.selector, r.o->relabel, r.o->relabel_file, &err) && role_process_open(&r.process, &err) &&
+              open_store(&r, &err) && loop_thread_start(&r.rounds, "sync", r.loop, &err);
     if (ok) {
-        start_round(&r);
         role_process_wait(&r.process);
+        bucket_stop(r.bucket.bucket);
     } else {
         log_error("running command failed", LOG_ERR(&err));
     }
-    r.ending = true;
-    if (r.bucket.bucket)
-        bucket_stop(r.bucket.bucket);
-    thread_join(&r.round);
-    loop_timer_stop(r.process.loop, &r.next);
-    loop_turn(r.process.loop, 0);
+    loop_thread_stop(&r.rounds);
+    loop_free(r.loop);
     store_server_stop(r.server);
     role_process_close(&r.process);
     bucket_store_free(r.store);

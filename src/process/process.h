@@ -1,0 +1,36 @@
+/* What the parts of a server have in common, and those of a ruler. Each keeps the pointer that it is started with; whoever reads the
+ * configuration adds itself to `reload` then.
+ *
+ * Thread: filled on main before the parts start; read on any. */
+#ifndef TOCSIN_PROCESS_PROCESS_H
+#define TOCSIN_PROCESS_PROCESS_H
+
+#include "api/backend.h"
+#include "base/fs.h"
+#include "io/mailbox.h"
+#include "process/features.h"
+#include "process/options.h"
+#include "process/reload.h"
+
+struct process {
+    const struct options *options;
+    struct features features;
+    bool is_ruler; /* of Thanos's kind */
+    struct str hostname, external_url;
+    uint64_t seed;
+    struct fs *fs;
+    struct loop *loop; /* main's */
+    struct reload *reload;
+    struct metric_registry *registry;
+    struct loop_metrics *loop_metrics;
+    struct mailbox_metrics *mailbox_metrics;
+
+    struct { /* the alert half, for the other one; zeroed if it does not run */
+        void (*ask)(void *arg, struct api_ask *q);
+        void (*tell)(void *arg, struct str key, struct str bytes); /* to the other replicas, by its mesh */
+        void *arg;
+        uint64_t source; /* what this node's rules are to it */
+    } alerts;
+};
+
+#endif
