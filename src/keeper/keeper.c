@@ -176,6 +176,8 @@ static void put_alerts(struct keeper *k, struct keeper_now now, struct keeper_as
     }
     if (k->failing || k->given_up || k->lossy)
         keeper_answer(k, ask, true); /* kept in memory, until a snapshot has it; the log has said so */
+    else if (journal_buffered_bytes(k->journal) == 0)
+        keeper_answer(k, ask, true); /* nothing was noted, so no batch comes that would answer */
     else
         keeper_wait(k, ask);
 }

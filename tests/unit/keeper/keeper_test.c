@@ -327,6 +327,23 @@ static void at_the_end_alerts_that_wait_are_taken_and_commands_refused(void **st
     end(&w);
 }
 
+static void alerts_of_which_nothing_is_written_are_answered_at_once(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    w.options.alerts.per_alertname_limit = 1;
+    start(&w);
+    ask_alerts(&w, NULL, 0);
+    EXPECT(&w, "@0 ok");
+    put_alert(&w, "A", HOUR_MS);
+    run(&w, 2000, true);
+    forget(&w);
+    put_alert(&w, "beyond the limit", HOUR_MS);
+    EXPECT(&w, "@2000 ok");
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -344,6 +361,7 @@ int main(void)
         cmocka_unit_test(gauges_are_collected_of_all_that_is_kept),
         cmocka_unit_test(a_keeper_that_stops_refuses_asks_and_is_done_after_a_snapshot),
         cmocka_unit_test(at_the_end_alerts_that_wait_are_taken_and_commands_refused),
+        cmocka_unit_test(alerts_of_which_nothing_is_written_are_answered_at_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
