@@ -65,12 +65,12 @@ size_t keeper_acks_due(struct keeper *k, struct wire_time now, struct keeper_ack
     struct silence_view *v = silence_store_view(k->silences);
     size_t n = 0;
     *acks = 0;
-    for (size_t i = 0; i < v->n && n < max; i++) {
+    for (size_t i = 0; i < v->n; i++) {
         const struct silence *s = v->v[i];
         if (!silence_is_ack(s) || silence_state_at(s, now) != SILENCE_ACTIVE)
             continue;
         ++*acks;
-        enum fate fate = dispatch_is_hearing(k->dispatch) ? LEAVE : fate_of(k, s, now);
+        enum fate fate = n == max || dispatch_is_hearing(k->dispatch) ? LEAVE : fate_of(k, s, now);
         if (fate != LEAVE)
             due[n++] = (struct keeper_ack_due){ silence_retain(s), fate == END };
     }
