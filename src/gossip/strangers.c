@@ -167,7 +167,7 @@ bool strangers_ack(struct gossip *g, uint32_t seq)
     }
     for (size_t i = 0; w->waiting && i < GOSSIP_WAITING_MAX; i++) {
         struct stranger *s = &w->waiting[i];
-        if (!s->alive.n || s->seq != seq)
+        if (!s->alive.n || !s->seq || s->seq != seq)
             continue;
         struct buf alive = s->alive;
         map64_remove(&w->by_name, s->name);

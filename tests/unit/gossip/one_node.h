@@ -250,4 +250,23 @@ UNUSED static int one_node_state(const struct one *o, const char *name)
     return one_node(o, name, &m) ? (int)m.state : -1;
 }
 
+/* The one line that the last step logged. */
+UNUSED static void one_expect_log(const struct one *o, enum log_level level, const char *text)
+{
+    const struct gossip_effect *e = one_effect(o, GOSSIP_LOG);
+    assert_int_equal(one_effects(o, GOSSIP_LOG), 1);
+    if (e->level != level || !str_eq(e->bytes, str_c(text)))
+        fail_msg("%d %.*s", (int)e->level, STR_ARG(e->bytes));
+}
+
+/* Members n<from>, ... at one_addr(100 + from), ... */
+UNUSED static void one_crowd(struct one *o, unsigned from, unsigned count, bool tocsin)
+{
+    for (unsigned i = from; i < from + count; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "n%u", i);
+        one_alive_full(o, str_c(name), one_addr(100 + i), 1, tocsin ? STR(GOSSIP_META) : STR_EMPTY, (struct str){ NULL, 0 });
+    }
+}
+
 #endif

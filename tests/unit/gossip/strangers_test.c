@@ -131,6 +131,99 @@ static void who_has_left_may_come_back_elsewhere(void **state)
     assert_true(gossip_addr_eq(address_of("b"), one_addr(6)));
 }
 
+static void an_answer_without_a_number_is_none_for_who_was_not_asked_yet(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    flood("f", AT_WORD + 2); /* the last waits for its turn to be asked */
+    msg_ack_encode(&b, &(struct msg_ack){ .seq = 0 });
+    one_packet(&o, one_addr(5), buf_view(&b));
+    assert_int_equal(gossip_nodes_count(o.g), 1 + AT_WORD);
+    buf_deinit(&b);
+}
+
+static void one_more_is_taken_at_its_word_each_ten_seconds_and_none_are_saved_up(void **state)
+{
+    (void)state;
+    one_pass(&o, 50000);
+    flood("f", AT_WORD + 1);
+    one_pass(&o, 9999);
+    flood("g", 1);
+    assert_int_equal(gossip_nodes_count(o.g), 1 + AT_WORD);
+    one_pass(&o, 2);
+    flood("h", 2);
+    assert_int_equal(gossip_nodes_count(o.g), 2 + AT_WORD);
+}
+
+static void strangers_are_asked_each_ten_milliseconds_and_again_after_five_seconds(void **state)
+{
+    (void)state;
+    flood("f", AT_WORD);
+    for (int i = 0; i < 3; i++)
+        one_alive(&o, (const char *[]){ "a", "b", "c" }[i], 5, 1);
+    one_pass(&o, 19);
+    assert_int_equal(one_sent(&o, MSG_PING), 2);
+    assert_false(answer("b"));
+    one_pass(&o, 4980);
+    assert_int_equal(one_sent(&o, MSG_PING), 3);
+    one_alive(&o, "a", 5, 1);
+    one_pass(&o, 1);
+    assert_int_equal(one_sent(&o, MSG_PING), 3);
+    one_alive(&o, "a", 5, 1);
+    assert_int_equal(one_sent(&o, MSG_PING), 4);
+    assert_true(answer("a") && answer("c"));
+    assert_int_equal(gossip_nodes_count(o.g), 3 + AT_WORD);
+    one_alive(&o, "d", 5, 1); /* no answer makes it credulous */
+    assert_int_equal(one_node_state(&o, "d"), -1);
+}
+
+static void who_waits_longest_gives_its_place_and_may_ask_again(void **state)
+{
+    (void)state;
+    flood("f", AT_WORD);
+    one_alive(&o, "first", 5, 1);
+    flood("g", GOSSIP_WAITING_MAX - 1);
+    assert_int_equal(counter_get(&o.stats.nodes_refused), 0);
+    flood("h", 1);
+    one_alive(&o, "first", 5, 1);
+    assert_int_equal(counter_get(&o.stats.nodes_refused), 2);
+    one_pass(&o, 10);
+    assert_true(answer("first"));
+    assert_int_equal(one_node_state(&o, "first"), GOSSIP_ALIVE);
+}
+
+static void an_old_address_is_asked_three_times_however_often_the_move_is_told(void **state)
+{
+    (void)state;
+    say_that_it_moved();
+    one_alive(&o, "b", 7, 3);
+    one_pass(&o, 1499);
+    assert_int_equal(one_sent(&o, MSG_PING), 3);
+    assert_true(gossip_addr_eq(one_sent_first(&o, MSG_PING)->to, one_addr(5)) && one_node_state(&o, "b") == GOSSIP_GONE);
+    one_pass(&o, 1);
+    assert_true(gossip_addr_eq(address_of("b"), one_addr(6)));
+    assert_true(answer("b")); /* too late */
+}
+
+static void who_knows_nobody_believes_the_member_that_it_joins(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    for (unsigned round = 0; round < 2; round++, buf_reset(&b)) {
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_JOIN, .addr = one_addr(2), .tag = 1 });
+        const uint64_t id = one_effect(&o, GOSSIP_DIAL)->stream;
+        one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+        one_state(&o, id, STR_EMPTY);
+        msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = 10 });
+        for (unsigned i = 0; i < 10; i++)
+            msg_node_encode(&b, &(struct msg_node){ .name = { (char[]){ (char)('a' + round), (char)('a' + i) }, 2 }, .addr = STR("\1\2\3\4"),
+                                                    .incarnation = 1, .vsn = { (const char *)vsn_own, VSN_BYTES } });
+        one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+        assert_int_equal(gossip_nodes_count(o.g), 11 + round * AT_WORD);
+    }
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -140,6 +233,12 @@ int main(void)
         cmocka_unit_test_setup_teardown(strangers_are_not_passed_on, start, stop),
         cmocka_unit_test_setup_teardown(who_still_answers_has_not_moved, start, stop),
         cmocka_unit_test_setup_teardown(who_has_left_may_come_back_elsewhere, start, stop),
+        cmocka_unit_test_setup_teardown(an_answer_without_a_number_is_none_for_who_was_not_asked_yet, start, stop),
+        cmocka_unit_test_setup_teardown(one_more_is_taken_at_its_word_each_ten_seconds_and_none_are_saved_up, start, stop),
+        cmocka_unit_test_setup_teardown(strangers_are_asked_each_ten_milliseconds_and_again_after_five_seconds, start, stop),
+        cmocka_unit_test_setup_teardown(who_waits_longest_gives_its_place_and_may_ask_again, start, stop),
+        cmocka_unit_test_setup_teardown(an_old_address_is_asked_three_times_however_often_the_move_is_told, start, stop),
+        cmocka_unit_test_setup_teardown(who_knows_nobody_believes_the_member_that_it_joins, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
