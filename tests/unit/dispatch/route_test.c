@@ -206,6 +206,102 @@ static void known_answer_costs_no_memory(void **state)
     unload(&l);
 }
 
+static void the_tree_is_drawn_as_amtool_draws_it(void **state)
+{
+    (void)state;
+    struct loaded l;
+    struct buf out = { 0 };
+    struct label v[] = { { STR("a"), STR("1") }, { STR("b"), STR("1") } };
+    load(&l, "route:\n  receiver: r\n  routes:\n"
+             "  - {matchers: [a=1], continue: true, routes: [{matchers: [b=2]}, {matchers: [b=1], receiver: s}]}\n"
+             "  - {matchers: [b=1]}\n  - {matchers: [a=1], routes: [{receiver: s}]}\n"
+             "receivers: [{name: r}, {name: s}]\n");
+    route_print_tree(&out, l.tree);
+    route_print_match(&out, l.tree, labels_normalize(v, 2));
+    route_print_receivers(&out, l.tree, labels_normalize(v, 2));
+    assert_string_equal(out.p, "Routing tree:\n.\n"
+                               "└── default-route  receiver: r\n"
+                               "    ├── {a=\"1\"}  continue: true  receiver: r\n"
+                               "    │   ├── {b=\"2\"}  receiver: r\n"
+                               "    │   └── {b=\"1\"}  receiver: s\n"
+                               "    ├── {b=\"1\"}  receiver: r\n"
+                               "    └── {a=\"1\"}  receiver: r\n"
+                               "        └── default-route  receiver: s\n\n"
+                               "Matching routes:\n.\n"
+                               "└── default-route\n"
+                               "    ├── {a=\"1\"}\n"
+                               "    │   └── {b=\"1\"}  receiver: s\n"
+                               "    └── {b=\"1\"}  receiver: r\n\n\n"
+                               "s,r");
+    uint32_t first[2] = { 0, 99 };
+    assert_int_equal(route_tree_match(l.tree, labels_normalize(v, 2), first, 1), 2);
+    assert_true(first[0] == 3 && first[1] == 99);
+    buf_deinit(&out);
+    unload(&l);
+}
+
+static void a_child_has_all_of_its_parent_with_its_own_labels_in_between(void **state)
+{
+    (void)state;
+    struct loaded l;
+    struct buf out = { 0 };
+    load(&l, "route: {receiver: r, group_by: ['...'], group_wait: 7s, labels: {b: p, d: p, f: p},\n"
+             "  routes: [{routes: [{labels: {a: c, d: c, e: c}}, {labels: {c: c, g: c}}]}]}\nreceivers: [{name: r}]\n");
+    for (size_t i = 1; i < 4; i++) {
+        const struct route *r = route_tree_at(l.tree, i);
+        assert_true(r->group_by_all && r->group_wait_ms == 7000 && r->group_interval_ms == 300000);
+        assert_true(r->depth == (i == 1 ? 1 : 2) && r->parent == route_tree_at(l.tree, i > 1));
+        labels_write(&out, r->labels);
+    }
+    assert_string_equal(out.p, "{b=\"p\", d=\"p\", f=\"p\"}{a=\"c\", b=\"p\", d=\"c\", e=\"c\", f=\"p\"}{b=\"p\", c=\"c\", d=\"p\", f=\"p\", g=\"c\"}");
+    buf_deinit(&out);
+    unload(&l);
+}
+
+static void a_router_that_has_seen_too_many_values_starts_over(void **state)
+{
+    (void)state;
+    struct loaded l;
+    load(&l, "route: {receiver: r, routes: [{matchers: ['n=~\".*7\"']}]}\nreceivers: [{name: r}]\n");
+    struct router *r = router_new(l.tree);
+    for (int i = 0; i < 20000; i++) {
+        char text[16];
+        (void)snprintf(text, sizeof text, "%d", i % 9000);
+        assert_int_equal(router_match(r, (struct labels){ &(struct label){ STR("n"), str_c(text) }, 1 })->v[0], i % 10 == 7);
+    }
+    router_release(r);
+    unload(&l);
+}
+
+static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "group_by: [a, '...']", "cannot have wildcard group_by (`...`) and other labels at the same time" },
+        { "group_by: [a, b, b]", "duplicated label \"b\" in group_by" },
+        { "group_by: ['']", "invalid label name \"\" in group_by list" },
+        { "labels: {'': x}", "invalid label name \"\" in route labels" },
+        { "group_interval: 0s", "group_interval cannot be zero" },
+        { "repeat_interval: 0s", "repeat_interval cannot be zero" },
+        { "routes: [{}, null]", "empty or null route in routes" },
+        { "routes: [{routes: [{receiver: x}]}]", "undefined receiver \"x\" used in route" },
+        { "routes: [{routes: [{mute_time_intervals: [t, x]}]}]", "undefined time interval \"x\" used in route" },
+        { "routes: [{mute_time_intervals: [x], active_time_intervals: [y]}]", "undefined time interval \"y\" used in route" },
+        { "match: {a: b}", "root route must not have any matchers" },
+        { "mute_time_intervals: [t]", "root route must not have any mute time intervals" },
+        { "active_time_intervals: [t]", "root route must not have any active time intervals" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        char yaml[256];
+        struct config *c;
+        struct err err = { 0 };
+        (void)snprintf(yaml, sizeof yaml, "route: {receiver: r, %s}\nreceivers: [{name: r}]\ntime_intervals: [{name: t}]\n", cases[i][0]);
+        assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c, NULL, &err));
+        if (!str_ends(err_text(&err), str_c(cases[i][1])))
+            fail_msg("%s: %s", cases[i][0], err.text);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -214,6 +310,10 @@ int main(void)
         cmocka_unit_test(unknown_names_are_errors),
         cmocka_unit_test(compiled_tree_agrees_with_the_definition),
         cmocka_unit_test(known_answer_costs_no_memory),
+        cmocka_unit_test(the_tree_is_drawn_as_amtool_draws_it),
+        cmocka_unit_test(a_child_has_all_of_its_parent_with_its_own_labels_in_between),
+        cmocka_unit_test(a_router_that_has_seen_too_many_values_starts_over),
+        cmocka_unit_test(what_is_wrong_in_a_route_is_said_in_upstreams_words),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
