@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "lib/alloc_count.h"
+#include "lib/pb_text.h"
 #include "silence/silence.h"
 
 #include <stdio.h>
@@ -263,6 +264,98 @@ static void answers_agree_with_a_plain_search_through_a_random_life(void **state
     end(&w);
 }
 
+static size_t steps_of(struct world *w, size_t slots_max)
+{
+    size_t steps = 1;
+    while (silencer_step(w->sl, slots_max))
+        steps++;
+    return steps;
+}
+
+static void a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_most(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    for (int i = 0; i < 4096; i++)
+        muted(&w, 0, put(&w, i, 0, 900));
+    silence(&w, 0, MATCH_EQ, "alertname", "A", 0, 500);
+    assert_int_equal(steps_of(&w, 1024), 1);
+    struct alert_slot *last = put(&w, 4096, 0, 900);
+    assert_int_equal(muted(&w, 0, last), 1);
+    for (size_t n = 2; n <= 3; n++) {
+        silence(&w, 0, MATCH_EQ, "alertname", "A", 0, 500);
+        assert_int_equal(steps_of(&w, 1024), 5);
+        assert_true(muted(&w, 0, last) == n && muted(&w, 0, put(&w, 0, 0, 900)) == n);
+    }
+    for (int i = 0; i < 6; i++) /* each costs one, and four for its alert */
+        silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 500);
+    assert_int_equal(steps_of(&w, 10), 3);
+    end(&w);
+}
+
+static void each_set_is_matched_by_its_rarest_value(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    for (int i = 0; i < 4200; i++)
+        muted(&w, 0, put(&w, i, 0, 900));
+    struct matcher v[] = { { MATCH_EQ, STR("alertname"), STR("A"), NULL }, { MATCH_EQ, STR("instance"), STR("i1"), NULL },
+                           { MATCH_RE, STR("instance"), STR("i2|i3"), NULL }, { MATCH_EQ, STR("alertname"), STR("A"), NULL } };
+    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 2, 2 } }, .sets_count = 2, .ends_at = at(500) };
+    struct silence_changes c;
+    assert_true(silence_store_set(w.silences, at(0), &spec, &w.rng, w.id, &c, &w.err));
+    silence_store_apply(w.silences, &c);
+    silence_changes_deinit(&c);
+    assert_int_equal(steps_of(&w, 10), 1);
+    for (int i = 0; i < 5; i++)
+        assert_int_equal(muted(&w, 0, put(&w, i, 0, 900)), i >= 1 && i <= 3);
+    end(&w);
+}
+
+static void up_to_eight_new_silences_are_tried_and_more_are_looked_up(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    struct alert_slot *s = put(&w, 1, 0, 900);
+    muted(&w, 0, s);
+    for (size_t n = 1; n <= 9; n++) {
+        silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 500);
+        assert_int_equal(muted(&w, 0, s), n);
+        assert_int_equal(counter_get(&silence_store_stats(w.silences)->queries), n <= 8 ? 1 : 2);
+    }
+    end(&w);
+}
+
+static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better(void **state)
+{
+    (void)state;
+    static const char *const later[] = { "2{2'instance' 3'i1'} 4{1=1767226500}", "2{2'job' 3'j1'} 4{1=1767226500}" };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(later); i++) {
+        struct world w;
+        struct arena a;
+        begin(&w);
+        arena_init(&a, ARENA_NO_LIMIT);
+        silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 10);
+        struct alert_slot *s = put(&w, 1, 0, 900);
+        if (i % 2)
+            steps_of(&w, 10);
+        assert_int_equal(muted(&w, i % 2 ? 20 : 5, s), !(i % 2));
+        struct str record = pb_text(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 2]);
+        silence_store_replica(w.silences).merge(w.silences, at(30), record, 1, NULL, NULL);
+        assert_int_equal(muted(&w, 30, s), 1);
+        steps_of(&w, 10);
+        assert_int_equal(muted(&w, 5, s), 1);
+        assert_int_equal(silencer_get(w.sl, str_of(w.id, sizeof w.id))->ends_at.s, at(900).s);
+        silence_store_gc(w.silences, at(9999), &(size_t){ 0 }, 10);
+        assert_int_equal(muted(&w, 30, s), 0);
+        arena_deinit(&a);
+        end(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -273,6 +366,10 @@ int main(void)
         cmocka_unit_test(ids_are_ordered_and_capped),
         cmocka_unit_test(work_is_cut_into_slices),
         cmocka_unit_test(answers_agree_with_a_plain_search_through_a_random_life),
+        cmocka_unit_test(a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_most),
+        cmocka_unit_test(each_set_is_matched_by_its_rarest_value),
+        cmocka_unit_test(up_to_eight_new_silences_are_tried_and_more_are_looked_up),
+        cmocka_unit_test(a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

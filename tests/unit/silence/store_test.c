@@ -801,6 +801,196 @@ static void costly_expressions_are_bounded_in_a_silence_and_in_a_slice(void **st
     end(&w);
 }
 
+static void what_a_client_may_ask_for_is_bounded(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t sets, matchers, annotations;
+        bool ok;
+    } cases[] = { { SILENCE_SETS_MAX, 8, SILENCE_ANNOTATIONS_MAX, true }, { SILENCE_SETS_MAX + 1, 1, 0, false },
+                  { 3, SILENCE_MATCHERS_MAX / 6 + 1, 0, false }, { 1, 1, SILENCE_ANNOTATIONS_MAX + 1, false } };
+    static struct matcher v[SILENCE_MATCHERS_MAX / 6 + 1];
+    static struct matchers sets[SILENCE_SETS_MAX + 1];
+    static struct label notes[SILENCE_ANNOTATIONS_MAX + 1];
+    for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        v[i] = m(MATCH_EQ, "a", "x");
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w);
+        for (size_t k = 0; k < cases[i].sets; k++)
+            sets[k] = (struct matchers){ v, cases[i].matchers };
+        const struct silence_spec spec = { .sets = sets, .sets_count = cases[i].sets, .ends_at = at(9), .annotations = { notes, cases[i].annotations } };
+        assert_int_equal(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err), cases[i].ok);
+        assert_string_equal(w.err.text, cases[i].ok ? "" : "invalid silence: too many matchers or annotations");
+        end(&w);
+    }
+}
+
+static void a_refusal_names_the_first_matcher_that_is_wrong(void **state)
+{
+    (void)state;
+    static const struct {
+        enum matcher_mode mode;
+        enum match_op op;
+        const char *name, *value, *want;
+    } rows[] = {
+        { MATCHER_CLASSIC, MATCH_EQ, "a.b", "x", "invalid label matcher 1 in set 1: invalid label name \"a.b\"" },
+        { MATCHER_FALLBACK, MATCH_NRE, "a", "[", "invalid label matcher 1 in set 1: invalid regular expression \"[\"" },
+        { MATCHER_FALLBACK, MATCH_RE, "a", "x?", "matcher set 1: at least one matcher must not match the empty string" },
+        { MATCHER_FALLBACK, MATCH_EQ, "a.b", "(", "invalid zero end timestamp" },
+        { MATCHER_FALLBACK, MATCH_NRE, "a", "x?", "invalid zero end timestamp" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct world w = { .st = silence_store_new(&(struct silence_options){ .mode = rows[i].mode }) };
+        struct matcher v[] = { m(MATCH_EQ, "b", "x"), m(MATCH_EQ, "c", ""), m(rows[i].op, rows[i].name, rows[i].value), m(MATCH_EQ, "d", "") };
+        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 1, 3 }, { v, 1 } }, .sets_count = 3, .ends_at = WIRE_TIME_ZERO };
+        assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
+        if (!str_starts(str_from(err_text(&w.err), STR("invalid silence: ").n), str_c(rows[i].want)))
+            fail_msg("%s", w.err.text);
+        end(&w);
+    }
+}
+
+static void an_edit_is_in_place_up_to_the_very_instant(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t start, new_start, new_end;
+        bool in_place;
+    } rows[] = { { 0, 0, 50, true }, { 0, 0, 49, false }, { 0, 1, 500, false }, { 100, 50, 50, true }, { 100, 49, 500, false } };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct world w;
+        char id[SILENCE_ID_TEXT + 1] = { 0 };
+        begin(&w);
+        assert_true(set(&w, 0, "", "x", rows[i].start, 500));
+        memcpy(id, w.id, SILENCE_ID_TEXT);
+        memset(w.id, 0, SILENCE_ID_TEXT);
+        assert_true(set(&w, 50, id, "x", rows[i].new_start, rows[i].new_end));
+        assert_int_equal(str_eq(id_of(&w), str_c(id)), rows[i].in_place);
+        assert_int_equal(w.changes.n, rows[i].in_place ? 1 : 2);
+        assert_int_equal(wire_time_cmp(get(&w, str_c(id))->updated_at, at(50)), 0);
+        end(&w);
+    }
+}
+
+static void a_plan_loses_to_what_a_peer_has_made_meanwhile(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf first = { 0 }, newer = { 0 };
+    begin(&w);
+    write_record(&first, "id", 10, 500, OLD_FIELD);
+    write_record(&newer, "id", 30, 700, OLD_FIELD);
+    merge(&w, 10, &first, NULL);
+    assert_true(silence_store_expire(w.st, at(20), STR("id"), &w.changes, &w.err));
+    merge(&w, 20, &newer, NULL);
+    silence_store_apply(w.st, &w.changes);
+    assert_int_equal(matches(&w, 600, "x"), 1);
+    buf_deinit(&first);
+    buf_deinit(&newer);
+    end(&w);
+}
+
+static void every_change_moves_the_version_and_states_are_counted(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    const struct silence_stats *stats = silence_store_stats(w.st);
+    for (int64_t i = 0; i < 6; i++)
+        set(&w, 0, "", "x", i < 1 ? 0 : i < 3 ? 100 + i : 0, i < 3 ? 500 : 10);
+    silence_store_collect(w.st, at(20));
+    assert_true(gauge_get(&stats->active) == 1 && gauge_get(&stats->pending) == 2 && gauge_get(&stats->expired) == 3);
+    uint64_t version = silence_store_version(w.st);
+    silence_store_begin(w.st, at(20), at(100));
+    assert_int_equal(silence_store_version(w.st), version);
+    silence_store_begin(w.st, at(20), at(101));
+    assert_true(silence_store_version(w.st) > version);
+    assert_int_equal(matches(&w, 20, "x"), 2);
+    version = silence_store_version(w.st);
+    size_t cursor = 0;
+    assert_true(silence_store_gc(w.st, at(10 + RETENTION_S), &cursor, 5));
+    assert_int_equal(silence_store_count(w.st), 4);
+    assert_false(silence_store_gc(w.st, at(10 + RETENTION_S), &cursor, 1));
+    assert_true(silence_store_version(w.st) > version);
+    set(&w, 0, "", "x", 0, 500); /* in a place that came free */
+    assert_false(silence_store_gc(w.st, at(0), &(size_t){ 0 }, 6));
+    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(20)), at(101)), 0);
+    set(&w, 20, "", "x", 50, 500);
+    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(20)), at(50)), 0);
+    set(&w, 20, "", "x", 60, 500); /* the older ones have left the index with the collection */
+    struct str ids[2];
+    assert_int_equal(silence_store_match(w.st, at(200), (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, ids, 2), 3);
+    assert_true(str_cmp(ids[0], ids[1]) < 0);
+    end(&w);
+}
+
+/* How many sets a question about {a=value, b="1"} looks at. */
+static uint64_t scanned(struct world *w, int64_t now, const char *value)
+{
+    const struct silence_stats *stats = silence_store_stats(w->st);
+    const uint64_t before = counter_get(&stats->scanned), skipped = counter_get(&stats->skipped), queries = counter_get(&stats->queries);
+    matches(w, now, value);
+    const uint64_t n = counter_get(&stats->scanned) - before, count = silence_store_count(w->st);
+    assert_int_equal(counter_get(&stats->skipped) - skipped, count > n ? count - n : 0);
+    assert_int_equal(counter_get(&stats->queries) - queries, 1);
+    return n;
+}
+
+static void set_two(struct world *w, struct matcher first, struct matcher second, size_t sets)
+{
+    struct matcher v[] = { first, second };
+    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 3 - sets }, { v + 1, 1 } }, .sets_count = sets, .ends_at = at(500) };
+    silence_changes_deinit(&w->changes);
+    assert_true(silence_store_set(w->st, at(0), &spec, &w->rng, w->id, &w->changes, &w->err));
+    silence_store_apply(w->st, &w->changes);
+}
+
+static void a_question_looks_only_at_silences_of_its_values_and_those_without_any(void **state)
+{
+    (void)state;
+    static const struct {
+        enum match_op op;
+        const char *value;
+        uint64_t of_x, of_other;
+    } rows[] = { { MATCH_EQ, "x", 1, 0 }, { MATCH_RE, "y|x", 1, 0 }, { MATCH_RE, "x|", 1, 1 }, { MATCH_RE, "x.*", 1, 1 },
+                 { MATCH_NRE, "y|z", 1, 1 }, { MATCH_NE, "y", 1, 1 }, { MATCH_EQ, "", 1, 1 } };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct world w;
+        begin(&w);
+        set_two(&w, m(MATCH_NE, "c", "1"), m(rows[i].op, "a", rows[i].value), 1);
+        assert_int_equal(scanned(&w, 1, "x"), rows[i].of_x);
+        assert_int_equal(scanned(&w, 1, "other"), rows[i].of_other);
+        end(&w);
+    }
+}
+
+static void a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    set_two(&w, m(MATCH_EQ, "b", "1"), m(MATCH_EQ, "a", "first"), 1); /* of equals the first */
+    assert_int_equal(scanned(&w, 1, "other"), 1);
+    set_two(&w, m(MATCH_EQ, "b", "1"), m(MATCH_EQ, "a", "x"), 1);
+    set_two(&w, m(MATCH_RE, "b", "2|3"), m(MATCH_EQ, "a", "y"), 1);
+    assert_true(scanned(&w, 1, "other") == 1 && scanned(&w, 1, "x") == 2 && scanned(&w, 1, "y") == 2);
+    set_two(&w, m(MATCH_EQ, "b", "1"), m(MATCH_EQ, "a", "z"), 2);
+    assert_true(scanned(&w, 1, "z") == 3 && matches(&w, 1, "z") == 1); /* by both sets, once */
+    assert_int_equal(scanned(&w, 501, "z"), 3);
+    assert_int_equal(scanned(&w, 501, "z"), 1);
+    silence_store_gc(w.st, at(501), &(size_t){ 0 }, 10);
+    assert_int_equal(scanned(&w, 501, "x"), 0);
+    end(&w);
+}
+
+static void states_have_upstreams_names(void **state)
+{
+    (void)state;
+    assert_true(str_eq(silence_state_text(SILENCE_ACTIVE), STR("active")) && str_eq(silence_state_text(SILENCE_PENDING), STR("pending")) &&
+                str_eq(silence_state_text(SILENCE_EXPIRED), STR("expired")));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -833,6 +1023,14 @@ int main(void)
         cmocka_unit_test(an_automatic_update_is_older_than_any_other),
         cmocka_unit_test(a_silence_that_could_not_be_ended_is_not_taken),
         cmocka_unit_test(costly_expressions_are_bounded_in_a_silence_and_in_a_slice),
+        cmocka_unit_test(what_a_client_may_ask_for_is_bounded),
+        cmocka_unit_test(a_refusal_names_the_first_matcher_that_is_wrong),
+        cmocka_unit_test(an_edit_is_in_place_up_to_the_very_instant),
+        cmocka_unit_test(a_plan_loses_to_what_a_peer_has_made_meanwhile),
+        cmocka_unit_test(every_change_moves_the_version_and_states_are_counted),
+        cmocka_unit_test(a_question_looks_only_at_silences_of_its_values_and_those_without_any),
+        cmocka_unit_test(a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired),
+        cmocka_unit_test(states_have_upstreams_names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
