@@ -5,6 +5,7 @@
 #include <cmocka.h>
 
 #include "nflog/claim_message.h"
+#include "wire/varint.h"
 
 #define NEVER { -62135596800, 0 }
 
@@ -83,6 +84,8 @@ static void strange_bytes_are_refused(void **state)
     static const struct str bad[] = {
         STR_INIT(""), STR_INIT("\1\1a"), STR_INIT("\2\0"), STR_INIT("\2\1a\6........\1"),
         STR_INIT("\2\1a\5........\1\341\324\3"), /* to wait for 60,001 ms */
+        STR_INIT("\2\1a\0........\1"), STR_INIT("\2\1a\1......."),
+        STR_INIT("\2\1a\2........\1\0\x80\x94\xeb\xdc\3"), /* a whole second of nanoseconds */
     };
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         struct claim_reader r;
@@ -93,6 +96,40 @@ static void strange_bytes_are_refused(void **state)
     }
 }
 
+static void a_batch_is_these_bytes(void **state)
+{
+    (void)state;
+    static const struct str want = STR_INIT("\2\6node-1" "\2\x63\0\0\0\0\0\0\0\xac\2\x80\xd0\x97\xe7\xed\x01\xff\x93\xeb\xdc\3" "\5\1\0\0\0\0\0\0\0\7\xe0\xd4\3");
+    struct claim_batch b = { 0 };
+    assert_true(claim_batch_add(&b, &said[1]) && claim_batch_add(&b, &said[4]));
+    assert_int_equal(b.bytes.n, want.n);
+    assert_memory_equal(b.bytes.p, want.p, want.n);
+    assert_int_equal(claim_key(STR("foobar")), 0x85944171f73967e8); /* FNV-1a */
+    claim_batch_deinit(&b);
+}
+
+static void a_name_has_255_bytes_at_most_and_a_batch_1200(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t name, messages;
+        bool ok;
+    } cases[] = { { 255, 1, true }, { 256, 1, false }, { 137, 106, true }, { 138, 106, false } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf b = { 0 };
+        struct claim_reader r;
+        struct claim_message m;
+        size_t n = 0;
+        buf_byte(&b, 2);
+        uvarint_write(&b, cases[i].name);
+        buf_fill(&b, CLAIM_FAIL, cases[i].name + 10 * cases[i].messages);
+        for (claim_reader_init(&r, buf_view(&b)); claim_reader_next(&r, &m);)
+            n++;
+        assert_true(r.failed != cases[i].ok && n == (cases[i].ok ? cases[i].messages : 0));
+        buf_deinit(&b);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -100,6 +137,8 @@ int main(void)
         cmocka_unit_test(cut_batch_is_read_up_to_the_cut),
         cmocka_unit_test(full_batch_is_a_packet_and_says_so),
         cmocka_unit_test(strange_bytes_are_refused),
+        cmocka_unit_test(a_batch_is_these_bytes),
+        cmocka_unit_test(a_name_has_255_bytes_at_most_and_a_batch_1200),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

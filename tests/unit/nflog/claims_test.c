@@ -93,6 +93,44 @@ static void claims_are_bounded_and_forgotten(void **state)
     claims_free(c);
 }
 
+static void who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry(void **state)
+{
+    (void)state;
+    const struct claim_message busy = { .kind = CLAIM_BUSY, .key = KEY, .holder = STR("c"), .serial = 9, .wait_ms = 5000 };
+    for (int logged = 0; logged < 2; logged++) {
+        struct claims *c = claims_new();
+        assert_true(lend(c, start, "b", 5));
+        claims_taken(c, start, &busy);
+        claims_failed(c, start, KEY, STR("b"), 5);
+        assert_int_equal(claims_lent_until(c, KEY).ms, start.ms + 5000);
+        if (logged)
+            claims_logged(c, KEY, (struct wire_time){ 1, 0 });
+        else
+            claims_failed(c, start, KEY, STR("c"), 0);
+        assert_int_equal(claims_lent_until(c, KEY).ms, 0);
+        claims_free(c);
+    }
+}
+
+static void a_failure_is_remembered_with_its_question_for_a_minute_after_the_last_word(void **state)
+{
+    (void)state;
+    struct claims *c = claims_new();
+    claims_failed(c, start, KEY, STR("b"), UINT32_MAX);
+    claims_failed(c, start, KEY + 1, STR("b"), 0);
+    claims_failed(c, mono_add(start, 10), KEY, STR("b"), UINT32_MAX);
+    claims_failed(c, mono_add(start, CLAIM_BOUND_MS), KEY + 2, STR("b"), 0);
+    assert_int_equal(claims_count(c), 2);
+    assert_false(lend(c, mono_add(start, CLAIM_BOUND_MS + 9), "b", UINT32_MAX - 1));
+    assert_true(lend(c, mono_add(start, CLAIM_BOUND_MS + 10), "b", UINT32_MAX));
+    claims_failed(c, mono_add(start, CLAIM_BOUND_MS + 10), KEY, STR("c"), 0);
+    claims_logged(c, KEY, (struct wire_time){ 100, 0 }); /* b knew it; the offer is over all the same */
+    assert_false(claims_offered(c, mono_add(start, CLAIM_BOUND_MS + 10), KEY, 7500));
+    claims_failed(c, mono_add(start, CLAIM_BOUND_MS + 10), KEY, STR("b"), UINT32_MAX);
+    assert_true(lend(c, mono_add(start, CLAIM_BOUND_MS + 10), "b", 1)); /* serials wrap */
+    claims_free(c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -101,6 +139,8 @@ int main(void)
         cmocka_unit_test(failure_is_an_offer_for_a_while),
         cmocka_unit_test(logged_entry_ends_the_turn_of_who_did_not_know_it),
         cmocka_unit_test(claims_are_bounded_and_forgotten),
+        cmocka_unit_test(who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry),
+        cmocka_unit_test(a_failure_is_remembered_with_its_question_for_a_minute_after_the_last_word),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
