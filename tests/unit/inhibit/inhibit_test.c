@@ -206,6 +206,51 @@ static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
     end(&w);
 }
 
+static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(void **state)
+{
+    (void)state;
+    struct world w;
+    fingerprint by;
+    begin(&w, true);
+    inhibitor_free(w.in);
+    const struct inhibit_rule rules[] = { { STR("never"), { w.target, 1 }, { w.source, 1 }, (struct str[]){ STR("cluster"), STR("alertname") }, 2 },
+                                          w.rule, { STR("anywhere"), { w.source, 1 }, { w.target, 1 }, NULL, 0 } };
+    w.in = inhibitor_new(rules, 3, w.alerts);
+    struct alert_slot *here = put(&w, "t", "", "1", "a", 900, 0), *there = put(&w, "t", "", "1", "b", 900, 0);
+    assert_null(inhibitor_rule(w.in, at(1), here));
+    put(&w, "first", "1", "", "a", 500, 0);
+    struct alert_slot *second = put(&w, "second", "1", "", "a", 500, 0);
+    put(&w, "shorter", "1", "", "a", 499, 0);
+    assert_true(inhibitor_query(w.in, at(1), here, &by) && by == second->fp);
+    assert_ptr_equal(inhibitor_rule(w.in, at(1), here), &rules[1]);
+    assert_ptr_equal(inhibitor_rule(w.in, at(1), there), &rules[2]);
+    assert_null(inhibitor_rule(w.in, at(1), second));
+    assert_int_equal(inhibitor_sources_count(w.in), 2 + 3 * 2);
+    end(&w);
+}
+
+static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0), *taken = put(&w, "taken", "1", "", "", 900, 0);
+    struct alert_slot *left = put(&w, "left", "1", "", "", 900, 0);
+    put(&w, "collected", "", "1", "", 5, 0);
+    put(&w, "unconcerned", "", "", "", 5, 0);
+    put(&w, "other", "", "1", "", 900, 0);
+    alert_store_gc(w.alerts, at(10), &(uint32_t){ 0 }, 100);
+    struct inhibitor *old = w.in;
+    w.in = inhibitor_new(&w.rule, 1, w.alerts);
+    assert_false(muted(&w, t, 10));
+    inhibitor_put(w.in, taken);
+    assert_true(inhibitor_sources_count(old) == 1 && taken->refs == 1);
+    assert_true(inhibitor_retire(old, 1));
+    assert_false(inhibitor_retire(old, 1));
+    assert_true(left->refs == 0 && muted(&w, t, 10));
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -218,6 +263,8 @@ int main(void)
         cmocka_unit_test(held_source_counts_as_firing),
         cmocka_unit_test(new_rules_forget_what_the_old_ones_remembered),
         cmocka_unit_test(held_source_mutes_nothing_that_began_after_it_ran_out),
+        cmocka_unit_test(of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
+        cmocka_unit_test(old_rules_are_retired_in_slices_while_new_ones_take_alerts_over),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
