@@ -194,6 +194,82 @@ static void snapshot_notices_a_flipped_bit(void **state)
     arena_deinit(&a);
 }
 
+static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
+{
+    (void)state;
+#define TIMES "\2\0\4\0\6\0"      /* starts, ends, updated: 1, 2 and 3 s */
+#define A_IS  "\1\1a\1b"          /* one label */
+#define FP    "\7\0\0\0\0\0\0\0"
+    static const struct {
+        struct str bytes;
+        bool ok;
+    } cases[] = {
+        { STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"), true },
+        { STR_INIT("\1\2" TIMES "\0\0" A_IS "\0\0"), false },
+        { STR_INIT("\1\0" TIMES "\x80\xc6\x0a\xff\xc5\x0a" A_IS "\1\1k\0\0"), true }, /* a day east and west */
+        { STR_INIT("\1\0" TIMES "\x82\xc6\x0a\0" A_IS "\0\0"), false },
+        { STR_INIT("\1\0" TIMES "\0\x81\xc6\x0a" A_IS "\0\0"), false },
+        { STR_INIT("\1\0" TIMES "\0\0\2\1a\1b\1a\1c\0\0"), false },
+        { STR_INIT("\1\0" TIMES "\0\0\1\0\1b\0\0"), false },
+        { STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\1\xff"), false },
+        { STR_INIT("\1\0\2\0\xff\xdb\x8f\xf9\xce\x03\0\6\0\0\0" A_IS "\0\0"), false }, /* no end */
+        { STR_INIT("\2"), true },
+        { STR_INIT("\2" FP), false },
+        { STR_INIT("\3\0\1r" FP "\2\0"), true },
+        { STR_INIT("\3\2\1r" FP "\2\0"), false },
+        { STR_INIT("\3\0\1r" FP "\2\0\0"), false },
+        { STR_INIT("\3\0\1\xff" FP "\2\0"), false },
+        { STR_INIT("\3\0\1r\7\0\0\0\0\0\0"), false },
+        { STR_INIT("\4\2\xff\x93\xeb\xdc\x03"), true },
+        { STR_INIT("\4\2\x80\x94\xeb\xdc\x03"), false }, /* a whole second of nanoseconds */
+        { STR_INIT("\4\2\0\0"), false },
+        { STR_INIT("\5" FP), true },
+        { STR_INIT("\5" FP "\0"), false },
+        { STR_INIT("\6" FP FP FP), true },
+        { STR_INIT("\6" FP), false },
+        { STR_INIT("\7"), false },
+    };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct alert_record r;
+        struct err err;
+        if (alert_record_parse(&a, cases[i].bytes, &r, &err) != cases[i].ok)
+            fail_msg("case %zu", i);
+        assert_false(r.alert.timeout || r.timer.flushed);
+    }
+    arena_deinit(&a);
+}
+
+static void each_kind_is_these_bytes(void **state)
+{
+    (void)state;
+    static const struct str want = STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0" "\3\0\1r" FP "\2\0" "\4\2\0" "\5" FP "\6" FP FP FP FP "\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0");
+    struct buf b = { 0 };
+    struct alert_record r;
+    struct err err;
+    write_whole(&b, &(struct alert_spec){ .labels = { &(struct label){ STR("a"), STR("b") }, 1 }, .starts_at = { 1, 0 }, .ends_at = { 2, 0 }, .updated_at = { 3, 0 } });
+    alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false });
+    alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
+    alert_record_write_told(&b, STR(FP));
+    const size_t voices = b.n;
+    alert_record_write_voices(&b, (struct alert_voice[]){ { 7, 7, 7 }, { 7, 1, 2 } }, 2);
+    assert_int_equal(b.n, want.n);
+    assert_memory_equal(b.p, want.p, want.n);
+    assert_true(alert_record_parse(NULL, str_from(buf_view(&b), voices), &r, &err));
+    const struct alert_voice v = alert_voice_at(&r, 1);
+    assert_true(alert_voices_count(&r) == 2 && v.fp == 7 && v.source == 1 && v.ends_at == 2);
+    buf_reset(&b);
+    alert_snapshot_begin(&b);
+    alert_snapshot_end(&b);
+    struct str records;
+    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\1")) && alert_snapshot_open(buf_view(&b), &records, &err) && records.n == 0);
+    b.p[14] = 2;
+    assert_false(alert_snapshot_open(buf_view(&b), &records, &err));
+    assert_string_equal(err.text, "snapshot of alerts: unknown version 2");
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -202,6 +278,8 @@ int main(void)
         cmocka_unit_test(years_without_four_digits_are_refused),
         cmocka_unit_test(resent_alerts_cost_24_bytes_each),
         cmocka_unit_test(snapshot_notices_a_flipped_bit),
+        cmocka_unit_test(records_are_taken_up_to_the_bounds_of_their_fields),
+        cmocka_unit_test(each_kind_is_these_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

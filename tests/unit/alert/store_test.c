@@ -364,6 +364,199 @@ static void an_end_from_the_backlog_loses_to_what_a_peer_heard_later(void **stat
     }
 }
 
+/* ---- To the millisecond ---- */
+
+static struct wire_time at_ms(int64_t ms)
+{
+    return wire_time_add_ms(at(0), ms);
+}
+
+static struct alert_spec said(int64_t ends_ms, int64_t updated_ms)
+{
+    static const struct label name = { STR_INIT("alertname"), STR_INIT("A") }, notes[] = { { STR_INIT("k"), STR_INIT("v") }, { STR_INIT("l"), STR_INIT("w") } };
+    return (struct alert_spec){ .labels = { &name, 1 }, .annotations = { notes, 2 }, .generator_url = STR("u"), .starts_at = at(0),
+                                .ends_at = at_ms(ends_ms), .updated_at = at_ms(updated_ms) };
+}
+
+static enum alert_change merge(struct alert_store *st, int64_t now_ms, struct alert_spec spec)
+{
+    struct alert_slot *s;
+    return alert_store_merge(st, at_ms(now_ms), &spec, &s);
+}
+
+static struct alert_slot *only(const struct alert_store *st)
+{
+    return alert_store_get(st, labels_fingerprint(said(0, 0).labels));
+}
+
+static void collect(struct alert_store *st, int64_t now_ms)
+{
+    assert_false(alert_store_gc(st, at_ms(now_ms), &(uint32_t){ 0 }, SIZE_MAX));
+}
+
+static void any_difference_but_in_the_times_is_a_change(void **state)
+{
+    (void)state;
+    struct alert_spec v[9];
+    for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        v[i] = said(9000, 2);
+    v[1].timeout = true;
+    v[2].starts_at.ns = 1;
+    v[3].starts_offset_s = 3600;
+    v[4].ends_offset_s = 3600;
+    v[5].generator_url = STR("other");
+    v[6].annotations.n = 1;
+    v[7].annotations.v = (struct label[]){ { STR("k"), STR("v") }, { STR("m"), STR("w") } };
+    v[8].annotations.v = (struct label[]){ { STR("k"), STR("v") }, { STR("l"), STR("x") } };
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        struct alert_store *st = new_store(0);
+        merge(st, 1, said(8000, 1));
+        assert_int_equal(merge(st, 2, v[i]), i ? ALERT_CHANGED : ALERT_RESENT);
+        assert_true(only(st)->timeout == v[i].timeout && wire_time_cmp(only(st)->ends_at, v[i].ends_at) == 0);
+        alert_store_free(st);
+    }
+}
+
+static void an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t now_ms, updated_ms;
+        enum alert_change change;
+    } rows[] = { { 8999, 2, ALERT_OLDER }, { 8999, 3, ALERT_NEW }, { 9000, 2, ALERT_NEW } };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
+        struct alert_store *st = new_store(0);
+        struct alert_slot *s;
+        merge(st, 1, said(9000, 1));
+        assert_int_equal(alert_store_merge_times(st, at_ms(2), only(st)->fp, at_ms(5000), at_ms(2), &s), ALERT_RESENT);
+        assert_int_equal(alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s), ALERT_CHANGED);
+        assert_int_equal(alert_store_merge_times(st, at_ms(3), only(st)->fp, at_ms(3), at_ms(3), &s), ALERT_OLDER);
+        assert_ptr_equal(s, only(st));
+        merge(st, 4, said(3, 4)); /* the same end again */
+        collect(st, i % 2 ? rows[i / 2].now_ms : 5);
+        assert_int_equal(merge(st, rows[i / 2].now_ms, said(20000, rows[i / 2].updated_ms)), rows[i / 2].change);
+        alert_store_free(st);
+    }
+}
+
+static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t updated_ms, ends_ms, back_ms; /* the last sign of life is at 1000 */
+        bool held;
+    } rows[] = {
+        { 0, 1000, 2000, false },    { 0, 1001, 2000, true },   { 0, 2000, 2000, true },    { 0, 2001, 2000, false },
+        { 1500, 1500, 2000, false }, { 1499, 1500, 2000, true }, { 0, 31000, 30999, false }, { 0, 61000, 31000, true },
+        { 0, 61001, 31000, false },  { 1001, 31001, 31000, false },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct alert_store *st = new_store(0);
+        merge(st, 0, said(rows[i].ends_ms, rows[i].updated_ms));
+        uint64_t version = alert_store_version(st);
+        assert_int_equal(alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms)), rows[i].held);
+        assert_true(!rows[i].held || alert_store_version(st) > version);
+        assert_int_equal(alert_store_restored(st, at_ms(70000), at_ms(70001)), rows[i].held);
+        assert_int_equal(wire_time_cmp(alert_store_alive(st, at_ms(80000)), at_ms(rows[i].held ? 1000 : 80000)), 0);
+        version = alert_store_version(st);
+        if (i % 2)
+            alert_store_release(st, only(st));
+        else
+            alert_store_release_held(st);
+        assert_int_equal(alert_store_held_count(st), 0);
+        assert_int_equal(alert_store_version(st) > version, i % 2 || rows[i].held);
+        alert_store_free(st);
+    }
+}
+
+static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t stored_ms, ends_ms, now_ms; /* the pause ends at 10000 */
+        enum alert_change change;
+        int64_t updated_ms;
+    } rows[] = {
+        { 9000, 5000, 11999, ALERT_OLDER, 9000 },    { 9000, 5000, 12000, ALERT_CHANGED, 12000 }, { 9000, 10000, 10001, ALERT_CHANGED, 10001 },
+        { 9000, 9999, 10001, ALERT_CHANGED, 9999 },  { 9000, 9000, 10001, ALERT_CHANGED, 9000 },  { 9799, 5000, 10001, ALERT_OLDER, 9799 },
+        { 9800, 5000, 10001, ALERT_CHANGED, 9800 },  { 9000, 9500, 9400, ALERT_RESENT, 9400 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct alert_store *st = new_store(0);
+        const struct alert_spec end = said(rows[i].ends_ms, rows[i].now_ms);
+        struct alert_slot *s = NULL;
+        merge(st, 0, said(60000, rows[i].stored_ms));
+        alert_store_doubt_voices(st, at_ms(10000));
+        assert_int_equal(alert_store_put(st, at_ms(rows[i].now_ms), &end, &s), rows[i].change);
+        assert_int_equal(wire_time_to_ms(s->updated_at), wire_time_to_ms(at_ms(rows[i].updated_ms)));
+        alert_store_free(st);
+    }
+}
+
+static void what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0), *next = new_store(0);
+    struct buf marks = { 0 };
+    merge(st, 0, said(9000, 1));
+    alert_store_tell(st, only(st), 7);
+    assert_true(alert_store_was_told(st, only(st), 7) && !alert_store_was_told(st, only(st), 8));
+    alert_store_write_told(st, &marks);
+    assert_true(marks.n == 8 && str_eq(buf_view(&marks), buf_view(alert_store_told_news(st))));
+    merge(next, 0, said(9000, 1));
+    alert_store_restore_told(next, buf_view(&marks));
+    assert_true(alert_store_was_told(next, only(next), 7));
+    merge(next, 0, said(9000, 2));
+    assert_false(alert_store_was_told(next, only(next), 7));
+    for (int i = 0; i < 2; i++) {
+        collect(st, 0);
+        assert_int_equal(alert_store_was_told(st, only(st), 7), i == 0);
+    }
+    buf_deinit(&marks);
+    alert_store_free(st);
+    alert_store_free(next);
+}
+
+static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    struct alert_slot *a, *b, *s;
+    put(st, "A", 0, 10, 0, &a);
+    put(st, "B", 0, 10, 0, &b);
+    alert_slot_retain(b);
+    const uint64_t version = alert_store_version(st);
+    uint32_t cursor = 0;
+    assert_true(alert_store_gc(st, at(10), &cursor, 1));
+    assert_true(alert_store_version(st) > version && alert_store_at(st, 1) == b && !alert_store_at(st, 0) && !alert_store_at(st, 2));
+    assert_false(alert_store_gc(st, at(10), &cursor, 1));
+    assert_null(alert_store_at(st, 1));
+    assert_int_equal(alert_store_merge_times(st, at(10), b->fp, at(99), at(10), &s), ALERT_UNKNOWN);
+    assert_false(alert_store_hear(st, at(10), &(struct alert_voice){ b->fp, 1, 0 }));
+    put(st, "C", 0, 99, 10, &s);
+    assert_true(s->index == 0 && alert_store_slots(st) == 2);
+    const fingerprint fp = b->fp;
+    alert_slot_release(st, b);
+    assert_null(alert_store_get(st, fp));
+    alert_store_free(st);
+}
+
+static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected(void **state)
+{
+    (void)state;
+    struct alert_store *st = alert_store_new(&(struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
+    struct alert_spec other = said(90000, 2);
+    other.labels = (struct labels){ (struct label[]){ other.labels.v[0], { STR("b"), STR("c") } }, 2 };
+    merge(st, 1, said(90000, 1));
+    assert_int_equal(merge(st, 2, other), ALERT_REFUSED);
+    merge(st, 3, said(5, 3));
+    assert_int_equal(merge(st, 4, other), ALERT_REFUSED);
+    assert_int_equal(merge(st, 5, other), ALERT_NEW);
+    assert_true(gauge_get(&alert_store_stats(st)->limit) == 1);
+    assert_int_equal(counter_get(metric_vec_counter(alert_store_stats(st)->limited_named, &other.labels.v[0].value)), 2);
+    alert_store_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -382,6 +575,13 @@ int main(void)
         cmocka_unit_test(release_of_held_alerts_resolves_them),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(an_end_from_the_backlog_loses_to_what_a_peer_heard_later),
+        cmocka_unit_test(any_difference_but_in_the_times_is_a_change),
+        cmocka_unit_test(an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had),
+        cmocka_unit_test(a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took),
+        cmocka_unit_test(an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended),
+        cmocka_unit_test(what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed),
+        cmocka_unit_test(numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them),
+        cmocka_unit_test(a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

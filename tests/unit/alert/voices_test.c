@@ -128,6 +128,79 @@ static void peers_hear_of_beginnings_ends_and_of_what_lasts(void **state)
     alert_store_free(st);
 }
 
+static bool peer_hears(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
+{
+    return alert_store_hear(st, at(now), &(struct alert_voice){ labels_fingerprint((struct labels){ &name, 1 }), source, wire_time_to_ms(at(ends)) });
+}
+
+static void a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t now, ends;
+        bool told;
+    } words[] = { { 0, 100, true }, { 50, 150, false }, { 51, 151, true }, { 60, 60, true }, { 61, 60, false }, { 62, 70, true } };
+    struct alert_store *st = new_store();
+    struct alert_voice_news *news = alert_store_voice_news(st);
+    for (size_t i = 0; i < ARRAY_LEN(words); i++, news->n = 0) {
+        (void)say(st, A, words[i].now, words[i].ends);
+        assert_int_equal(news->n, words[i].told);
+        if (news->n) /* a millisecond more, so that it does not end before its alert */
+            assert_int_equal(news->v[0].ends_at, wire_time_to_ms(at(words[i].ends)) + (words[i].ends > words[i].now));
+    }
+    assert_false(peer_hears(st, A, 63, 500));
+    (void)say(st, A, 69, 169); /* they know of more already */
+    assert_int_equal(news->n, 0);
+    alert_store_free(st);
+}
+
+static void an_outvoiced_alert_lasts_as_long_as_the_longest_voice(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    (void)say(st, A, 1, 900);
+    assert_false(peer_hears(st, B, 2, 100) || peer_hears(st, 3, 2, 200) || peer_hears(st, 4, 2, 150) || peer_hears(st, NOBODY, 2, 999));
+    assert_int_equal(say(st, NOBODY, 3, 900), ALERT_FIRING); /* silences nobody */
+    assert_int_equal(say(st, A, 10, 10), ALERT_FIRING);
+    assert_int_equal(wire_time_cmp(alert_store_at(st, 0)->ends_at, at(200)), 0);
+    assert_null(alert_store_silence(st, at(20), 3, &(uint32_t){ 0 }));
+    assert_false(peer_hears(st, 4, 20, 20));
+    assert_null(alert_store_silence(st, at(100), B, &(uint32_t){ 0 })); /* it had ended by itself */
+    assert_true(peer_hears(st, 4, 101, 101));
+    assert_false(peer_hears(st, 4, 200, 200)); /* so has the alert */
+    alert_store_free(st);
+}
+
+static void ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    struct alert_slot *s;
+    (void)say(st, NOBODY, 1, 900);
+    assert_false(peer_hears(st, A, 2, 900) || peer_hears(st, A, 3, 3) || peer_hears(st, B, 4, 900));
+    assert_int_equal(alert_store_merge_times(st, at(5), alert_store_at(st, 0)->fp, at(5), at(5), &s), ALERT_CHANGED);
+    (void)say(st, A, 6, 900);
+    assert_int_equal(alert_store_merge_times(st, at(7), s->fp, at(7), at(7), &s), ALERT_OLDER);
+    assert_int_equal(alert_store_merge_times(st, at(7), s->fp, at(800), at(7), &s), ALERT_RESENT);
+    assert_int_equal(say(st, A, 8, 8), ALERT_RESOLVED);
+    alert_store_free(st);
+}
+
+static void a_65th_source_is_heard_only_in_place_of_one_that_has_ended(void **state)
+{
+    (void)state;
+    for (int64_t now = 99; now <= 100; now++) {
+        struct alert_store *st = new_store();
+        (void)say(st, A, 1, 900);
+        for (uint64_t source = 2; source <= 64; source++)
+            assert_false(peer_hears(st, source, 2, source == 30 ? 100 : 200));
+        assert_false(peer_hears(st, 65, now, 500));
+        assert_int_equal(say(st, A, 110, 110), ALERT_FIRING);
+        assert_int_equal(alert_store_at(st, 0)->ends_at.s, at(now == 100 ? 500 : 200).s);
+        alert_store_free(st);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +212,10 @@ int main(void)
         cmocka_unit_test(a_peer_that_has_not_heard_does_not_end_it),
         cmocka_unit_test(ends_that_cross_on_the_way_end_it),
         cmocka_unit_test(peers_hear_of_beginnings_ends_and_of_what_lasts),
+        cmocka_unit_test(a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left),
+        cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
+        cmocka_unit_test(ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices),
+        cmocka_unit_test(a_65th_source_is_heard_only_in_place_of_one_that_has_ended),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
