@@ -688,6 +688,147 @@ static void acknowledged_records_survive_a_crash_at_every_operation(void **state
     }
 }
 
+static struct journal *open_plain(struct memfs *m, struct journal_options options, struct journal_stats *stats)
+{
+    struct buf seen = { 0 };
+    struct journal *j = open_journal(m, &options, &seen, stats);
+    buf_deinit(&seen);
+    return j;
+}
+
+static void expect_failure(struct journal *j, const char *text)
+{
+    struct err err = { 0 };
+    assert_false(flush(j, true, &err));
+    assert_string_equal(err.text, text);
+}
+
+static void bounds_hold_to_the_byte(void **state)
+{
+    struct journal_stats stats;
+    struct err err;
+    struct journal *j = open_plain(*state, (struct journal_options){ .buffer_bytes_max = 51, .segment_bytes_max = 20 }, NULL);
+    append(j, 1, "twelve bytes"); /* more than a segment has room for, and alone in one */
+    append(j, 1, "a");
+    append(j, 1, "b");
+    assert_int_equal(journal_rotate(j), 2);
+    assert_int_equal(journal_rotate(j), 2);
+    assert_false(journal_append(j, 1, STR("cd"), NULL, &err));
+    assert_string_equal(err.text, "journal: 41 bytes wait for the disk, no more are taken");
+    append(j, 1, "c");
+    flush_ok(j, true);
+    journal_close(j);
+    j = open_plain(*state, (struct journal_options){ 0 }, &stats);
+    assert_true(stats.segments == 3 && stats.records == 4 && stats.bytes == 51 && stats.lost_bytes == 0);
+    assert_int_equal(journal_rotate(j), 3);
+    journal_close(j);
+}
+
+static void only_canonical_names_are_segments(void **state)
+{
+    static const char *const others[] = { "data/journal.07", "data/journal.", "data/journal.7x", "data/journalx7", "data/journal.18446744073709551615" };
+    struct journal_stats stats;
+    struct err err;
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
+        memfs_put(*state, str_c(others[i]), STR("x"));
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, &stats);
+    assert_true(stats.segments == 0 && journal_rotate(j) == 0 && journal_drop(j, 100, &err));
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
+        assert_true(fs_exists(memfs_fs(*state), str_c(others[i])));
+    journal_close(j);
+}
+
+static void what_a_start_has_read_outlasts_a_power_failure(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    append(j, 1, "a");
+    flush_ok(j, false);
+    journal_close(j);
+    struct err err;
+    j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    assert_true(journal_sync(j, &err));
+    const uint64_t ops = memfs_ops(*state);
+    assert_true(journal_sync(j, &err));
+    assert_int_equal(memfs_ops(*state), ops);
+    journal_close(j);
+    memfs_crash(*state, NULL);
+    check_replay(*state, "1:a,");
+}
+
+static void a_batch_costs_a_write_and_a_sync_only_if_asked(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    struct err err;
+    append(j, 1, "a");
+    flush_ok(j, true);
+    for (int sync = 0; sync < 2; sync++) {
+        const uint64_t ops = memfs_ops(*state);
+        append(j, 1, "b");
+        flush_ok(j, sync);
+        assert_int_equal(memfs_ops(*state) - ops, 1 + sync);
+        assert_true(journal_sync(j, &err));
+        assert_int_equal(memfs_ops(*state) - ops, 2);
+    }
+    journal_close(j);
+}
+
+static void a_segment_that_somebody_touched_is_left_for_a_new_one(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    struct err err;
+    append(j, 1, "a");
+    flush_ok(j, true);
+    memfs_put(*state, STR("data/journal.0"), STR("123456789"));
+    append(j, 1, "b");
+    expect_failure(j, "journal: data/journal.0 was cut short");
+    flush_ok(j, true);
+    assert_true(fs_remove_tree(memfs_fs(*state), STR("data"), &err));
+    append(j, 1, "c");
+    expect_failure(j, "journal: data/journal.1 was removed");
+    flush_ok(j, true);
+    assert_int_equal(journal_rotate(j), 3);
+    journal_close(j);
+    check_replay(*state, "1:c,");
+}
+
+static void failures_use_up_no_further_segments_and_keep_the_last_ticket(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    struct journal_batch batch;
+    struct err err;
+    append(j, 1, "a");
+    flush_ok(j, true);
+    memfs_set_faults(*state, &(struct memfs_faults){ .fail_write_at = 1, .fail_writes = 3 });
+    for (uint64_t ticket = 2; ticket <= 4; ticket++) {
+        assert_true(journal_propose(j, 2, STR("x"), NULL, &err));
+        assert_true(journal_take(j, &batch));
+        assert_false(journal_write(j, &batch, true, &err));
+        journal_done(j, &batch);
+        assert_int_equal(journal_buffered_bytes(j), 0);
+    }
+    append(j, 1, "b");
+    assert_true(journal_take(j, &batch));
+    append(j, 1, "c");
+    assert_true(journal_recall(&batch) && journal_recall(&batch));
+    journal_done(j, &batch);
+    assert_true(journal_take(j, &batch) && batch.segment == 1 && batch.last == 6);
+    assert_true(journal_write(j, &batch, false, &err) && !batch.synced);
+    journal_done(j, &batch);
+    journal_close(j);
+    check_replay(*state, "1:a,1:b,1:c,");
+}
+
+static void what_was_proposed_is_written_also_to_a_dropped_segment(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    struct err err;
+    assert_true(journal_propose(j, 2, STR("x"), NULL, &err)); /* no snapshot has it */
+    assert_true(journal_drop(j, journal_rotate(j), &err));
+    flush_ok(j, true);
+    journal_close(j);
+    check_replay(*state, "2:x,");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -712,6 +853,13 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_warm_journal_allocates_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(owner_and_disk_thread_share_only_the_batch, setup, teardown),
         cmocka_unit_test(acknowledged_records_survive_a_crash_at_every_operation),
+        cmocka_unit_test_setup_teardown(bounds_hold_to_the_byte, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_canonical_names_are_segments, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_a_start_has_read_outlasts_a_power_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_batch_costs_a_write_and_a_sync_only_if_asked, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_somebody_touched_is_left_for_a_new_one, setup, teardown),
+        cmocka_unit_test_setup_teardown(failures_use_up_no_further_segments_and_keep_the_last_ticket, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_was_proposed_is_written_also_to_a_dropped_segment, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
