@@ -283,6 +283,259 @@ static void a_notification_says_which_alerts_it_had_or_that_it_does_not_know(voi
     arena_deinit(&a);
 }
 
+/* ---- Bounds and order, exactly ---- */
+
+enum { BLOCK_BYTES = 128 << 10, LATE_MS = 30000 };
+
+struct world {
+    struct history *h;
+    struct history_view *view; /* of the last look */
+    struct arena arena;
+    struct buf bytes;
+};
+
+static void begin(struct world *w, size_t bytes_max)
+{
+    *w = (struct world){ .h = history_new(bytes_max) };
+    arena_init(&w->arena, ARENA_NO_LIMIT);
+}
+
+static void end(struct world *w)
+{
+    history_view_free(w->view);
+    history_free(w->h);
+    arena_deinit(&w->arena);
+    buf_deinit(&w->bytes);
+}
+
+static struct history_event newest(struct world *w)
+{
+    struct history_event e;
+    history_view_free(w->view);
+    w->view = history_view(w->h);
+    assert_true(history_view_next(w->view, &w->arena, &e));
+    return e;
+}
+
+/* The `count` of each event, oldest first. */
+static const char *order(struct world *w)
+{
+    struct history_view *v = history_view(w->h);
+    struct history_event e;
+    const char *text = "";
+    while (history_view_next(v, &w->arena, &e))
+        text = arena_printf(&w->arena, "%d%s%c", (int)e.count, text, 0).p;
+    history_view_free(v);
+    return text;
+}
+
+/* One that takes so much of a block, for times below 64 and at least 16 KiB. */
+static void add_sized(struct world *w, enum history_kind kind, int n, int bytes)
+{
+    history_add(w->h, &(struct history_event){ .kind = kind, .at = n, .count = (uint64_t)n, .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
+}
+
+static void write_one(struct world *w, enum history_kind kind, wall_ms at, int n, const char *node)
+{
+    history_write(&w->bytes, &(struct history_event){ .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
+}
+
+static void an_event_is_these_bytes_and_any_less_is_none(void **state)
+{
+    (void)state;
+    static const char whole[] = "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02\x09\0\0\0\0\0\0\x01\x02\x01";
+    struct world w;
+    struct buf list = { 0 };
+    begin(&w, 0);
+    history_list_add(&list, 0x102, true);
+    history_write(&w.bytes, &(struct history_event){ HISTORY_SENT, 7, { &(struct label){ STR("k"), STR("v") }, 1 }, STR("g"), STR("r"), STR("t"),
+                                                     STR("n"), 3, 0.25, 1, 2, buf_view(&list) });
+    assert_int_equal(w.bytes.n, sizeof whole - 1);
+    assert_memory_equal(w.bytes.p + 1, whole + 1, sizeof whole - 2);
+    for (size_t n = 1; n < w.bytes.n; n++) { /* older versions ended behind the labels, or the node */
+        w.bytes.p[0] = (char)n;
+        assert_int_equal(history_restore(w.h, str_of(w.bytes.p, n + 1)), n == 16 || n == 18 || n == 30 ? n + 1 : 0);
+    }
+    const struct history_event e = newest(&w);
+    assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 && e.cut == 2 && history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
+    w.bytes.p[20] = 3; /* all are cut */
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
+    const struct history_event cut = newest(&w);
+    assert_int_equal(history_part_of(&cut, 0x102), HISTORY_PART_NONE);
+    w.bytes.p[1] = HISTORY_KINDS;
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), 0);
+    buf_deinit(&list);
+    end(&w);
+}
+
+static void texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out(void **state)
+{
+    (void)state;
+    static struct label many[BLOCK_BYTES / 2];
+    struct world w;
+    begin(&w, 0);
+    assert_false(history_has_news(w.h));
+    history_add(w.h, &(struct history_event){ .kind = HISTORY_SENT, .count = 1, .seconds = -1, .group = arena_printf(&w.arena, "%60000s", ""),
+                                              .receiver = arena_printf(&w.arena, "%9000s", ""), .text = STR("gone") });
+    const struct history_event e = newest(&w);
+    assert_true(e.group.n == 60000 && e.receiver.n == 65536 - 60007 && e.text.n == 0 && e.seconds == 0);
+    for (size_t n = 2; n <= 3; n++)
+        history_add(w.h, &(struct history_event){ .count = n, .labels = { many, (BLOCK_BYTES - 14) / 2 }, .text = str_of("x", n - 2) });
+    assert_string_equal(order(&w), "12");
+    assert_true(history_has_news(w.h));
+    history_take(w.h, &w.bytes);
+    assert_false(history_has_news(w.h));
+    assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
+    end(&w);
+}
+
+static void blocks_are_filled_to_the_last_byte_and_go_whole(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, BLOCK_BYTES);
+    for (int n = 1; n <= 8; n++)
+        add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 4);
+    assert_string_equal(order(&w), "12345678");
+    add_sized(&w, HISTORY_SENT, 9, BLOCK_BYTES / 4);
+    history_forget(w.h, 8);
+    assert_string_equal(order(&w), "56789");
+    history_forget(w.h, 9);
+    assert_string_equal(order(&w), "9");
+    end(&w);
+}
+
+static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_third(void **state)
+{
+    (void)state;
+    static const struct {
+        enum history_kind kind;
+        int bytes;
+    } events[] = { { HISTORY_SENT, 60000 }, { HISTORY_CHANGED, 32768 }, { HISTORY_CHANGED, 32769 }, { HISTORY_CHANGED, 32768 }, { HISTORY_DUE, 65536 },
+                   { HISTORY_SENT, 60000 }, { HISTORY_DUE, 20001 },     { HISTORY_DUE, 20000 } };
+    struct world w;
+    begin(&w, 0);
+    for (size_t i = 0; i < ARRAY_LEN(events); i++)
+        add_sized(&w, events[i].kind, (int)i, events[i].bytes);
+    assert_string_equal(order(&w), "013457");
+    end(&w);
+}
+
+static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations(void **state)
+{
+    (void)state;
+    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED, HISTORY_FIRING, HISTORY_MUTED, HISTORY_RESOLVED, HISTORY_MUTED };
+    const struct labels labels = { &(struct label){ STR("a"), STR("b") }, 1 };
+    const fingerprint fp = labels_fingerprint(labels);
+    struct world w, again;
+    begin(&w, 0);
+    begin(&again, 0);
+    assert_false(history_note_annotations(w.h, fp, 1) || history_note_annotations(w.h, fp, 2));
+    for (size_t i = 0; i < ARRAY_LEN(said); i++, buf_reset(&w.bytes)) {
+        history_add_alert(w.h, fp, &(struct history_event){ .kind = said[i], .count = i, .labels = labels });
+        history_add(w.h, &(struct history_event){ .kind = HISTORY_CHANGED, .count = 9, .labels = labels });
+        history_take(w.h, &w.bytes);
+        history_restore(again.h, buf_view(&w.bytes));
+        assert_int_equal(history_last_of(again.h, fp), i == 3 ? HISTORY_MUTED : said[i]);
+    }
+    assert_string_equal(order(&w), "91929995969");
+    for (uint64_t i = 0; i < 12; i++)
+        assert_int_equal(history_note_annotations(w.h, fp, i / 2), i % 2 == 0 && i >= 2 && i < 10);
+    assert_true(history_note_annotations(again.h, fp, 1)); /* the first after a restart */
+    end(&w);
+    end(&again);
+}
+
+static void what_is_more_than_30_seconds_late_is_put_in_its_place(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        struct world w;
+        const wall_ms late_ms = LATE_MS + i % 2;
+        begin(&w, 0);
+        write_one(&w, HISTORY_SENT, 100000 - late_ms, 1, "b");
+        write_one(&w, HISTORY_SENT, 100000, 2, "b");
+        history_restore(w.h, buf_view(&w.bytes));
+        buf_reset(&w.bytes);
+        write_one(&w, HISTORY_SENT, 100000 - late_ms, 3, "b");
+        if (i < 2)
+            history_restore(w.h, buf_view(&w.bytes));
+        else
+            history_hear(w.h, 200000, buf_view(&w.bytes));
+        assert_string_equal(order(&w), i % 2 ? "132" : "123");
+        end(&w);
+    }
+}
+
+static void order_is_made_over_as_many_blocks_as_it_takes(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    for (int n = 1; n <= 8; n++)
+        add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 2);
+    write_one(&w, HISTORY_SENT, 7, 0, "b");
+    write_one(&w, HISTORY_SENT, 3, 9, "b");
+    write_one(&w, HISTORY_SENT, 3, 0, "b");
+    history_hear(w.h, 100, buf_view(&w.bytes));
+    assert_string_equal(order(&w), "12390456708");
+    end(&w);
+}
+
+static void only_notifications_and_silences_are_taken_from_other_replicas_and_each_once(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    write_one(&w, HISTORY_SENT, 0, 0, "b");
+    for (int kind = 0; kind < HISTORY_KINDS; kind++)
+        write_one(&w, (enum history_kind)kind, 1, kind, "b");
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_string_equal(order(&w), "2345");
+    end(&w);
+}
+
+static void a_replica_tells_its_own_events_after_a_time_also_behind_late_ones(void **state)
+{
+    (void)state;
+    struct world w, other;
+    wall_ms since[3];
+    begin(&w, 0);
+    begin(&other, 0);
+    write_one(&w, HISTORY_SENT, 100000, 1, "a");
+    write_one(&w, HISTORY_SENT, 100001, 2, "a");
+    write_one(&w, HISTORY_SENT, 100002, 3, "b");
+    write_one(&w, HISTORY_SENT, 100003, 4, "a");
+    write_one(&w, HISTORY_SENT, 100004, 5, "");
+    history_restore(w.h, buf_view(&w.bytes));
+    history_known(w.h, (struct str[]){ STR("a"), STR("b"), STR("") }, 3, since);
+    assert_true(since[0] == 100003 && since[1] == 100002 && since[2] == 0);
+    history_add(w.h, &(struct history_event){ .at = 100000 - LATE_MS });
+    history_tell(w.h, STR("a"), 100000, &other.bytes);
+    history_hear(other.h, 200000, buf_view(&other.bytes));
+    assert_string_equal(order(&other), "24");
+    end(&w);
+    end(&other);
+}
+
+static void questions_look_at_twenty_thousand_events_and_answers_have_256_kib(void **state)
+{
+    (void)state;
+    struct world w;
+    wall_ms since;
+    begin(&w, 0);
+    for (int i = 1; i <= 20001; i++)
+        history_add(w.h, &(struct history_event){ .at = i, .node = i <= 2 ? STR("a") : STR("b"), .text = STR("0123456789") });
+    history_known(w.h, &(struct str){ "c", 1 }, 1, &since);
+    assert_int_equal(since, 2);
+    history_tell(w.h, STR("a"), 0, &w.bytes);
+    assert_int_equal(w.bytes.n, 1 + (size_t)w.bytes.p[0]);
+    history_tell(w.h, STR("b"), 0, &w.bytes);
+    assert_in_range(w.bytes.n, 256 << 10, (256 << 10) + 30);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -295,6 +548,16 @@ int main(void)
         cmocka_unit_test(one_that_was_away_hears_what_it_missed_in_its_place),
         cmocka_unit_test(what_other_replicas_say_is_added_with_their_name),
         cmocka_unit_test(a_notification_says_which_alerts_it_had_or_that_it_does_not_know),
+        cmocka_unit_test(an_event_is_these_bytes_and_any_less_is_none),
+        cmocka_unit_test(texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out),
+        cmocka_unit_test(blocks_are_filled_to_the_last_byte_and_go_whole),
+        cmocka_unit_test(changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_third),
+        cmocka_unit_test(an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations),
+        cmocka_unit_test(what_is_more_than_30_seconds_late_is_put_in_its_place),
+        cmocka_unit_test(order_is_made_over_as_many_blocks_as_it_takes),
+        cmocka_unit_test(only_notifications_and_silences_are_taken_from_other_replicas_and_each_once),
+        cmocka_unit_test(a_replica_tells_its_own_events_after_a_time_also_behind_late_ones),
+        cmocka_unit_test(questions_look_at_twenty_thousand_events_and_answers_have_256_kib),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
