@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "notify/pipeline.h"
+#include "notify/receivers_config.h"
 
 #include <stdio.h>
 
@@ -24,13 +25,16 @@ struct world {
     struct notify_receivers receivers;
     mono_ms now;
     struct str group_key; /* of the next flushes */
-    struct notify_attempt attempts[16];
+    struct notify_attempt attempts[64];
     size_t attempts_count, claims, cancels, records, records_again;
     struct claim_message last_claim;
     bool last_claim_alone; /* was for one member */
     enum notify_notice_kind notices[16];
     size_t notices_count;
     char error[512];
+    int64_t timeout_ms;          /* of the next flushes */
+    struct buf trace;            /* effects: "@1500 due 1; attempt 1; @1600 fail 1 to a", in ms since mark() */
+    mono_ms marked, traced;
 };
 
 static const struct claim_member abc[] = { { STR_INIT("a"), true, false }, { STR_INIT("b"), true, false },
@@ -48,12 +52,11 @@ static void peers(struct world *w, size_t n, size_t self, bool settled)
     w->now = mono_add(w->now, 500); /* a new order of the line has been looked at */
 }
 
-static void begin(struct world *w, size_t integrations)
+static void begin_with(struct world *w, size_t integrations, struct notify_options no)
 {
-    *w = (struct world){ .group_key = STR("{}:{}") };
+    *w = (struct world){ .group_key = STR("{}:{}"), .timeout_ms = 60000 };
     struct alert_store_options ao = { 0 };
     struct silence_options so = { .retention_ms = 3600 * 1000 };
-    struct notify_options no = { .peer_timeout_ms = 15000 };
     w->alerts = alert_store_new(&ao);
     w->silences = silence_store_new(&so);
     w->silencer = silencer_new(w->silences, w->alerts);
@@ -68,6 +71,11 @@ static void begin(struct world *w, size_t integrations)
     w->receivers = (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     atomic_init(&w->receivers.refs, 1);
     peers(w, 1, 0, true);
+}
+
+static void begin(struct world *w, size_t integrations)
+{
+    begin_with(w, integrations, (struct notify_options){ .peer_timeout_ms = 15000 });
 }
 
 static void drop_attempts(struct world *w)
@@ -89,13 +97,45 @@ static void end(struct world *w)
     nflog_free(w->log);
     alert_store_free(w->alerts);
     notify_out_deinit(&w->out);
+    buf_deinit(&w->trace);
     assert_int_equal(atomic_load(&w->receivers.refs), 1);
+}
+
+static void mark(struct world *w)
+{
+    w->marked = w->now;
+    buf_reset(&w->trace);
+}
+
+#define EXPECT(w, text) (assert_string_equal(buf_view(&(w)->trace).p, text), buf_reset(&(w)->trace))
+
+static void trace(struct world *w, const struct notify_effect *e)
+{
+    static const char *const claims[] = { "", "fail", "ask", "due", "yes", "busy" };
+    static const char *const notices[] = { "failed", "cancelled", "retry", "refused", "recovered", "sent", "", "hangs", "answers again" };
+    static const char *const others[] = { [NOTIFY_CANCEL] = "cancel", [NOTIFY_RECORD] = "record", [NOTIFY_RECORD_AGAIN] = "record again" };
+    if (e->kind == NOTIFY_NOTICE && e->notice.kind == NOTIFY_NOTICE_FLUSHING)
+        return;
+    const bool first = w->trace.n == 0;
+    buf_c(&w->trace, first ? "" : "; ");
+    if (first || w->traced.ms != w->now.ms)
+        buf_printf(&w->trace, "@%lld ", (long long)(w->now.ms - w->marked.ms));
+    w->traced = w->now;
+    if (e->kind == NOTIFY_ATTEMPT)
+        buf_printf(&w->trace, "attempt %u", e->attempt.number);
+    else if (e->kind == NOTIFY_CLAIM)
+        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial, e->to.n ? " to " : "", STR_ARG(e->to));
+    else
+        buf_c(&w->trace, e->kind == NOTIFY_NOTICE ? notices[e->notice.kind] : others[e->kind]);
+    if (e->claim.wait_ms)
+        buf_printf(&w->trace, " for %u", e->claim.wait_ms);
 }
 
 static void take_effects(struct world *w)
 {
     for (size_t i = 0; i < w->out.n; i++) {
         const struct notify_effect *e = &w->out.v[i];
+        trace(w, e);
         switch (e->kind) {
         case NOTIFY_ATTEMPT:
             w->attempts[w->attempts_count++] = e->attempt;
@@ -160,12 +200,12 @@ static struct alert_slot *put(struct world *w, const char *name, int64_t ends_ms
     return s;
 }
 
-static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n, const struct notify_window *mute,
-                                       const struct notify_window *active)
+static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, size_t n, const struct notify_window *mute,
+                                        const struct notify_window *active)
 {
     struct notify_flush_spec spec = {
         .owner = w, .receivers = &w->receivers, .group_key = w->group_key, .route_id = STR("{}"),
-        .repeat_interval_ms = 3600 * 1000, .timeout_ms = 60000, .tick = wall(w), .taken = wall(w), .inhibitor = w->inhibitor,
+        .repeat_interval_ms = 3600 * 1000, .timeout_ms = w->timeout_ms, .tick = wall(w), .taken = wall(w), .inhibitor = w->inhibitor,
         .mute = mute, .mute_count = mute != NULL, .active = active, .active_count = active != NULL,
     };
     struct notify_alert *alerts = mem_alloc_array(n, sizeof *alerts);
@@ -173,7 +213,13 @@ static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, s
         alert_slot_retain(v[i]);
         alerts[i] = (struct notify_alert){ v[i], v[i]->updated_at, alert_slot_state(v[i], wall(w)), false };
     }
-    struct notify_flush *f = notifier_flush(w->nt, w->now, &spec, alerts, n);
+    return notifier_flush(w->nt, w->now, &spec, alerts, n);
+}
+
+static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n, const struct notify_window *mute,
+                                       const struct notify_window *active)
+{
+    struct notify_flush *f = start_flush(w, v, n, mute, active);
     step(w);
     return f;
 }
@@ -1093,6 +1139,846 @@ static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
     end(&w);
 }
 
+/* ---- Turns, to the millisecond. Of the peer timeout of 15 s, asking begins 7.5 s early, an answer has 1.5 s, a loan 3.75 s ---- */
+
+enum { HOUR_MS = 3600 * 1000 };
+
+/* A flush of one alert begins at 0, on the member `self` of a, b and c. */
+static struct notify_flush *begin_as(struct world *w, size_t self)
+{
+    begin(w, 1);
+    peers(w, 3, self, true);
+    mark(w);
+    return flush(w, put(w, "A", HOUR_MS));
+}
+
+static void result(struct world *w, struct notify_result r)
+{
+    r.attempt = w->attempts[w->attempts_count - 1].id;
+    notifier_result(w->nt, w->now, wall(w), &r, &w->out);
+    take_effects(w);
+    step(w);
+}
+
+/* The receiver takes so long over another group. */
+static void answers_in(struct world *w, double seconds)
+{
+    const struct str key = w->group_key;
+    char name[16];
+    (void)snprintf(name, sizeof name, "other%zu", w->records);
+    w->group_key = STR("{}:other");
+    flush(w, put(w, name, HOUR_MS));
+    result(w, (struct notify_result){ .verdict = SEND_DONE, .seconds = seconds });
+    assert_int_equal(outcome(w), 1);
+    w->group_key = key;
+}
+
+static int64_t next_back_off(const struct world *w, double interval_ms)
+{
+    struct rng rng = w->rng;
+    return (int64_t)(interval_ms * (0.5 + rng_unit(&rng)));
+}
+
+static int64_t until_deadline(const struct world *w)
+{
+    return notifier_deadline(w->nt).ms - w->now.ms;
+}
+
+static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 15000);
+    EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; @12200 due 1; @13800 due 1; "
+               "@14900 due 1; @15000 attempt 1");
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_sent), 9);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_waited), 0);
+    assert_int_equal(w.attempts[0].deadline.ms, w.marked.ms + 60000 + 15000);
+    assert_int_equal(w.attempts[0].begin_by.ms, w.now.ms + CLAIM_BOUND_MS / 4);
+    end(&w);
+}
+
+static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for(void **state)
+{
+    (void)state;
+    for (int speaks = 0; speaks < 2; speaks++) {
+        struct world w;
+        begin_as(&w, 1);
+        advance(&w, 15000);
+        sender_begins(&w);
+        advance(&w, 1000);
+        hear(&w, from(speaks ? "a" : "c", CLAIM_YES, 77));
+        mark(&w);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, 1500);
+        EXPECT(&w, speaks ? "@0 fail 1; retry; due 2; @100 due 2; @300 due 2; @700 due 2; @1400 due 2; @1500 attempt 2"
+                          : "@0 fail 1; retry; due 2; attempt 2");
+        end(&w);
+    }
+}
+
+static void an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 7500);
+    hear(&w, from("a", CLAIM_YES, 2));
+    hear(&w, from("b", CLAIM_YES, 1)); /* itself */
+    reply(&w, "c", CLAIM_BUSY, 9000);
+    hear(&w, from("a", CLAIM_YES, 0));
+    advance(&w, 9000);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @16500 due 2; attempt 1");
+    const struct notify_stats *stats = notifier_stats(w.nt);
+    assert_true(counter_get(&stats->claims_heard) == 4 && counter_get(&stats->claims_waited) == 2 && counter_get(&stats->claims_unanswered) == 0);
+    end(&w);
+}
+
+static void a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends(void **state)
+{
+    (void)state;
+    struct world w;
+    borrow_as_third(&w);
+    const int64_t wait_ms = next_back_off(&w, 500);
+    answer(&w, 0, SEND_RETRY, "down");
+    assert_int_equal(until_deadline(&w), wait_ms);
+    advance(&w, wait_ms);
+    mark(&w);
+    advance(&w, 100);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@100 ask 2 to a; attempt 2");
+    end(&w);
+}
+
+static void a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 7300);
+    hear(&w, from("c", CLAIM_FAIL, 0));
+    advance(&w, 400);
+    EXPECT(&w, "@7300 ask 1 to a; @7400 ask 1 to a; @7600 due 2; @7700 due 2");
+    end(&w);
+}
+
+static void in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to(void **state)
+{
+    (void)state;
+    static char names[33][4];
+    struct claim_member v[33];
+    for (size_t i = 0; i < 33; i++) {
+        (void)snprintf(names[i], sizeof names[i], "m%02zu", i);
+        v[i] = (struct claim_member){ str_c(names[i]), true, false };
+    }
+    for (size_t n = 32; n <= 33; n++) {
+        struct world w;
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, n, 1 }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        hear(&w, from("m00", CLAIM_FAIL, 0));
+        EXPECT(&w, n == 32 ? "@0 ask 1 to m00" : "");
+        if (n == 32)
+            reply(&w, "m00", CLAIM_BUSY, 7500);
+        advance(&w, 7500);
+        reply(&w, "m00", CLAIM_YES, 0);
+        answer(&w, 0, SEND_RETRY, "down");
+        EXPECT(&w, n == 32 ? "@7500 due 2; attempt 1; fail 2; retry" : "@7500 due 1 to m00; attempt 1; fail 1 to m00; retry");
+        end(&w);
+
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, n, 0 }, true);
+        mark(&w);
+        hear(&w, from("m01", CLAIM_DUE, 7));
+        advance(&w, 500);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_RETRY, "down");
+        EXPECT(&w, n == 32 ? "@0 due 1; busy 7 to m01 for 500; @500 attempt 1; fail 0; retry" : "@0 busy 7 to m01 for 500; @500 attempt 1; retry");
+        end(&w);
+    }
+}
+
+static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **state)
+{
+    (void)state;
+    for (int busy = 0; busy < 2; busy++) {
+        struct world w;
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, 3, 0 }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        if (busy)
+            reply(&w, "c", CLAIM_BUSY, 4000);
+        advance(&w, 5000);
+        EXPECT(&w, busy ? "@0 due 1; @4000 attempt 1" : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+        end(&w);
+    }
+}
+
+static void the_own_time_follows_the_position_down_but_not_up(void **state)
+{
+    (void)state;
+    static const struct claim_member others[] = { { STR_INIT("a"), false, false }, { STR_INIT("b"), false, false }, { STR_INIT("c"), true, false } };
+    for (size_t before = 1; before <= 2; before++) {
+        struct world w;
+        const size_t after = 3 - before;
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ others + 2 - before, before + 1, before }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        advance(&w, 1000);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ others + 2 - after, after + 1, after }, true);
+        advance(&w, 20000);
+        EXPECT(&w, "@15000 attempt 1");
+        assert_int_equal(w.attempts[0].begin_by.ms, 0);
+        end(&w);
+    }
+}
+
+static void when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender(void **state)
+{
+    (void)state;
+    static const struct claim_member a_is_plain[] = { { STR_INIT("a"), false, false }, { STR_INIT("b"), true, false }, { STR_INIT("c"), true, false } };
+    static const struct claim_member renamed[] = { { STR_INIT("a"), true, false }, { STR_INIT("bb"), true, false }, { STR_INIT("c"), true, false } };
+    const struct claim_members changes[] = { { abc, 3, 2 }, { renamed, 3, 2 }, { a_is_plain, 3, 2 } };
+    static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
+    for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
+        struct world w;
+        begin_as(&w, 2);
+        advance(&w, 22550);
+        EXPECT(&w, "@22500 due 1");
+        notifier_set_peers(w.nt, w.now, &changes[i], true);
+        advance(&w, 0);
+        EXPECT(&w, then[i]);
+        end(&w);
+    }
+}
+
+static void who_is_about_to_try_says_so_to_those_behind_it(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    advance(&w, 14899);
+    mark(&w);
+    hear(&w, from("c", CLAIM_DUE, 7));
+    advance(&w, 1);
+    hear(&w, from("a", CLAIM_DUE, 8));
+    hear(&w, from("c", CLAIM_DUE, 9));
+    advance(&w, 1100);
+    hear(&w, from("a", CLAIM_DUE, 10));
+    EXPECT(&w, "@1 due 1; busy 9 to c for 200; @101 attempt 1; @1101 busy 10 to a for 13500");
+    end(&w);
+}
+
+static void a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds(void **state)
+{
+    (void)state;
+    static const struct {
+        double usual_s;
+        uint32_t loan_ms;
+    } cases[] = { { 0.5, 3750 }, { 2, 8004 }, { 20, CLAIM_BOUND_MS } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        answers_in(&w, cases[i].usual_s);
+        mark(&w);
+        hear(&w, from("b", CLAIM_ASK, 1)); /* nothing has failed */
+        EXPECT(&w, "");
+        flush(&w, put(&w, "A", HOUR_MS));
+        result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("refused") });
+        hear(&w, from("b", CLAIM_ASK, 2));
+        hear(&w, from("c", CLAIM_DUE, 3));
+        assert_true(str_starts(buf_view(&w.trace), STR("@0 attempt 1; fail 0; retry; yes 2 to b; busy 3 to c for ")));
+        assert_int_equal(w.last_claim.wait_ms, cases[i].loan_ms);
+        end(&w);
+    }
+}
+
+static void an_attempt_is_overdue_by_what_the_receiver_usually_takes(void **state)
+{
+    (void)state;
+    static const struct {
+        double first_s, second_s; /* of answers before; 0: none */
+        bool hung;
+        int64_t overdue_ms;
+    } cases[] = {
+        { 0, 0, false, 14500 }, { 0.5, 0, false, 7500 }, { 2, 0, false, 8004 }, { 5, 0, false, 20004 }, { 20, 0, false, CLAIM_BOUND_MS },
+        { 8, 1, false, 28004 }, { 1, 8, false, 32004 },  { 0, 0, true, 1500 },  { 1, 0, true, 4004 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w, 1);
+        if (cases[i].first_s > 0)
+            answers_in(&w, cases[i].first_s);
+        if (cases[i].second_s > 0)
+            answers_in(&w, cases[i].second_s);
+        flush(&w, put(&w, "A", HOUR_MS));
+        sender_begins(&w);
+        if (cases[i].hung) {
+            advance(&w, 15000);
+            result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out") });
+        }
+        assert_int_equal(until_deadline(&w), cases[i].overdue_ms);
+        end(&w);
+    }
+}
+
+static void without_a_peer_timeout_an_attempt_has_upstreams(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_with(&w, 1, (struct notify_options){ 0 });
+    flush(&w, put(&w, "A", HOUR_MS));
+    assert_int_equal(until_deadline(&w), 14500);
+    end(&w);
+}
+
+static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(void **state)
+{
+    (void)state;
+    static const struct {
+        double usual_s, took_s;
+        bool begun, paused, hung;
+    } cases[] = {
+        { 0, 3.75, true, false, true }, { 0, 3.749, true, false, false }, { 0, 10, false, false, false },
+        { 0, 10, true, true, false },   { 2, 8, true, false, false },     { 2, 8.005, true, false, true },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        begin(&w, 1);
+        if (cases[i].usual_s > 0)
+            answers_in(&w, cases[i].usual_s);
+        flush(&w, put(&w, "A", HOUR_MS));
+        atomic_store(&w.attempts[w.attempts_count - 1].n->begun, cases[i].begun);
+        if (cases[i].paused)
+            notifier_paused(w.nt, w.now);
+        mark(&w);
+        result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = cases[i].took_s });
+        EXPECT(&w, cases[i].hung ? "@0 hangs; retry" : "@0 retry");
+        end(&w);
+    }
+}
+
+static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void **state)
+{
+    (void)state;
+    for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
+        struct world w;
+        const bool its_own = reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED && reason != SEND_REASON_DEADLINE;
+        begin(&w, 1);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        for (int i = 0; i < 2; i++) {
+            sender_begins(&w);
+            advance(&w, 15000);
+            result(&w, (struct notify_result){ .verdict = SEND_RETRY, .reason = i ? reason : SEND_REASON_OTHER, .error = STR("no") });
+        }
+        result(&w, (struct notify_result){ .verdict = SEND_DONE });
+        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers again; attempt 3; recovered; record"
+                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt 3; answers again; recovered; record");
+        end(&w);
+    }
+}
+
+static void a_way_that_hangs_offers_its_turn_once_and_borrows_none(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 0);
+    sender_begins(&w);
+    advance(&w, 15000);
+    result(&w, (struct notify_result){ .verdict = SEND_FAIL, .error = STR("no") });
+    assert_int_equal(outcome(&w), 0);
+    struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 2000);
+    EXPECT(&w, "@0 attempt 1; @14500 hangs; fail 0; @15000 refused; failed; fail 0; @16500 attempt 1");
+    notifier_abandon(w.nt, f, &w.out);
+    result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("no") });
+    peers(&w, 3, 2, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    hear(&w, from("a", CLAIM_FAIL, 0));
+    EXPECT(&w, "");
+    end(&w);
+}
+
+static void a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up(void **state)
+{
+    (void)state;
+    for (int64_t at_ms = 14999; at_ms <= 15000; at_ms++) {
+        struct world w;
+        begin_as(&w, 2);
+        advance(&w, at_ms);
+        hear(&w, from("a", CLAIM_FAIL, 0));
+        reply(&w, "a", CLAIM_YES, 0);
+        sender_begins(&w);
+        advance(&w, 30000);
+        assert_int_equal(w.cancels, at_ms < 15000);
+        end(&w);
+    }
+}
+
+static void an_attempt_that_hangs_makes_way_for_the_group_after_a_reload(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    mark(&w);
+    struct alert_slot *s = put(&w, "A", HOUR_MS);
+    notifier_abandon(w.nt, flush(&w, s), &w.out);
+    sender_begins(&w);
+    flush(&w, s);
+    advance(&w, 15000);
+    notifier_hold(w.nt, w.now, true); /* it is woken once more, and cancels once */
+    notifier_hold(w.nt, w.now, false);
+    step(&w);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "canceled");
+    EXPECT(&w, "@0 attempt 1; @14500 hangs; cancel; @15000 attempt 1");
+    end(&w);
+}
+
+/* ---- Retries and outages ---- */
+
+static void the_back_off_grows_by_half_up_to_a_minute(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    w.timeout_ms = HOUR_MS;
+    flush(&w, put(&w, "A", HOUR_MS));
+    double interval_ms = 500;
+    for (size_t i = 0; i < 15; i++) {
+        const int64_t wait_ms = next_back_off(&w, interval_ms);
+        advance(&w, 100);
+        answer(&w, i, SEND_RETRY, i < 14 ? "down" : "otherwise");
+        assert_int_equal(until_deadline(&w), wait_ms - 100);
+        assert_int_equal(notifier_next_turn(w.nt).ms, notifier_deadline(w.nt).ms);
+        advance(&w, wait_ms - 100);
+        assert_int_equal(w.attempts[i + 1].number, i + 2);
+        assert_ptr_equal(w.attempts[i + 1].n, w.attempts[0].n);
+        interval_ms = interval_ms * 1.5 < 60000 ? interval_ms * 1.5 : 60000;
+    }
+    assert_int_equal(w.notices_count, 2); /* one for each text */
+    end(&w);
+}
+
+/* The flush of a new group; true if an attempt is made at once. */
+static bool new_group_tries(struct world *w, int number)
+{
+    char key[16];
+    const size_t before = w->attempts_count;
+    (void)snprintf(key, sizeof key, "{}:%d", number);
+    w->group_key = str_c(key);
+    flush(w, put(w, "A", HOUR_MS));
+    w->group_key = STR_EMPTY;
+    return w->attempts_count > before;
+}
+
+static void after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    for (int i = 0; i < 16; i++) {
+        assert_true(new_group_tries(&w, i));
+        answer(&w, (size_t)i, SEND_RETRY, "down");
+    }
+    assert_true(new_group_tries(&w, 16));
+    advance(&w, 49);
+    assert_false(new_group_tries(&w, 17));
+    advance(&w, 1);
+    assert_true(new_group_tries(&w, 18));
+    assert_true(counter_get(&notifier_stats(w.nt)->spared) == 1 && total(&w) == 19);
+    answer(&w, 16, SEND_DONE, "");
+    assert_int_equal(w.attempts_count, 18 + 4);
+    for (size_t i = 0; i < 4; i++) /* who waits longest */
+        assert_ptr_equal(w.attempts[18 + i].n, w.attempts[i].n);
+    for (size_t i = 0; i < 4; i++) /* they have had their early one */
+        answer(&w, 18 + i, SEND_RETRY, "down");
+    answer(&w, 17, SEND_DONE, "");
+    for (size_t i = 22; i < w.attempts_count; i++)
+        answer(&w, i, SEND_DONE, "");
+    assert_int_equal(w.attempts_count, 22 + 13);
+    end(&w);
+}
+
+static void a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    for (int i = 0; i < 17; i++) {
+        assert_true(new_group_tries(&w, i));
+        answer_because(&w, (size_t)i, SEND_RETRY, SEND_REASON_RATE_LIMITED, i < 16 ? "down" : "slow down");
+    }
+    mark(&w);
+    w.timeout_ms = 100;
+    assert_false(new_group_tries(&w, 17));
+    advance(&w, 100);
+    EXPECT(&w, "@0 fail 0; @100 failed");
+    assert_string_equal(w.error, "r/webhook[0]: notify retry canceled after 1 attempts: slow down");
+    assert_int_equal(failed(&w, "rateLimited"), 1);
+    notifier_configure(w.nt, &w.receivers);
+    assert_true(new_group_tries(&w, 18) && new_group_tries(&w, 19));
+    end(&w);
+}
+
+/* ---- What is said, and of what ---- */
+
+static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **state)
+{
+    (void)state;
+    struct world w;
+    struct alert_slot *v[NOTIFY_LISTED_MAX + 2];
+    begin(&w, 1);
+    w.integrations[0].alerts_max = 4;
+    for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        v[i] = put(&w, (char[]){ (char)('a' + i / 26), (char)('a' + i % 26), 0 }, i % 2 ? HOUR_MS : 0);
+    silence_all(&w, "ez");
+    flush_with(&w, v, ARRAY_LEN(v), NULL, NULL);
+    const struct notification *n = w.attempts[0].n;
+    assert_true(str_eq(n->receiver, STR("r")) && str_eq(n->group_key, w.group_key) && str_eq(n->external_url, STR("http://am")));
+    assert_int_equal(wire_time_cmp(n->now, wall(&w)), 0);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 1);
+    notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = 99 }, &w.out); /* nobody's */
+    notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 }, &w.out);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0);
+    const struct notify_notice *sent = &w.out.v[0].notice;
+    assert_true(sent->kind == NOTIFY_NOTICE_SENT && sent->attempts == 1 && sent->seconds == 0.5);
+    assert_true(str_eq(sent->group_key, w.group_key) && str_eq(sent->receiver, STR("r")) && str_eq(sent->integration, STR("webhook[0]")));
+    assert_true(sent->alerts == ARRAY_LEN(v) - 1 && sent->cut == ARRAY_LEN(v) - 5 && sent->resolved == 2);
+    assert_int_equal(sent->listed_count, NOTIFY_LISTED_MAX);
+    for (size_t i = 0; i < NOTIFY_LISTED_MAX; i++)
+        assert_true(sent->listed[i].fp == v[i]->fp && sent->listed[i].resolved == (i % 2 == 0));
+    end(&w);
+}
+
+static void receiver_data_of_every_kind_comes_back(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    const struct receiver_value data[] = { { STR("s"), RECEIVER_VALUE_STR, STR("x"), 0, 0 }, { STR("i"), RECEIVER_VALUE_INT, STR_EMPTY, -3, 0 },
+                                           { STR("d"), RECEIVER_VALUE_DOUBLE, STR_EMPTY, 0, 0.5 } };
+    flush(&w, put(&w, "A", HOUR_MS));
+    result(&w, (struct notify_result){ .verdict = SEND_DONE, .data = data, .data_count = 3 });
+    flush(&w, put(&w, "B", HOUR_MS));
+    assert_int_equal(w.attempts[1].n->data_count, 3);
+    for (size_t i = 0; i < 3; i++) {
+        const struct receiver_value *v = &w.attempts[1].n->data[i];
+        assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind && str_eq(v->s, data[i].s) && v->i == data[i].i && v->d == data[i].d);
+    }
+    end(&w);
+}
+
+static void a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order(void **state)
+{
+    (void)state;
+    static const size_t sizes[] = { 32, 100, 8193 };
+    for (size_t k = 0; k < ARRAY_LEN(sizes); k++) {
+        struct world w;
+        const size_t n = sizes[k];
+        struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
+        begin(&w, 1);
+        for (size_t round = 0; round < 2; round++) {
+            size_t steps = 0;
+            for (size_t i = 0; i < n; i++) {
+                char name[24];
+                (void)snprintf(name, sizeof name, "%zu", i);
+                v[round ? n - 1 - i : i] = put(&w, name, i % 2 ? HOUR_MS : 0);
+            }
+            start_flush(&w, v, n, NULL, NULL);
+            for (; until_deadline(&w) <= 0; steps++)
+                step(&w);
+            assert_in_range(steps, 3 * n / 1000 + 1, 3 * n / 1000 + 3); /* inhibition, silences, hashes */
+            assert_int_equal(w.attempts_count, 1);
+            assert_int_equal(w.attempts[0].n->alerts_count, n);
+            answer(&w, 0, SEND_DONE, "");
+            assert_int_equal(outcome(&w), 1);
+        }
+        mem_free(v);
+        end(&w);
+    }
+}
+
+static void a_retry_leaves_out_what_was_silenced_a_second_after_it_looked(void **state)
+{
+    (void)state;
+    for (int64_t ms = 999; ms <= 1000; ms++) {
+        struct world w;
+        begin(&w, 1);
+        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 1) };
+        flush_with(&w, v, 2, NULL, NULL);
+        silence_all(&w, "A");
+        advance(&w, ms);
+        answer(&w, 0, SEND_RETRY, "down");
+        assert_int_equal(w.attempts[1].n->alerts_count, ms < 1000 ? 2 : 1);
+        assert_false(w.attempts[1].n->alerts[w.attempts[1].n->alerts_count - 1].resolved); /* as the flush saw it */
+        assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), ms == 1000);
+        end(&w);
+    }
+}
+
+static void a_peers_newer_entry_makes_a_run_look_at_its_alerts_again(void **state)
+{
+    (void)state;
+    for (int64_t ms = 0; ms <= 1; ms++) {
+        struct world w;
+        begin(&w, 1);
+        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+        flush_with(&w, v, 2, NULL, NULL);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, ms);
+        put(&w, "B", 0);
+        log_for_a_peer(&w); /* of A */
+        advance(&w, 750);
+        assert_int_equal(w.attempts[1].n->reason, ms ? NOTIFY_REASON_SOME_RESOLVED : NOTIFY_REASON_NEW_ALERTS);
+        assert_int_equal(w.attempts[1].n->alerts[1].resolved, ms);
+        end(&w);
+    }
+}
+
+static void an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+    flush_with(&w, v, 2, NULL, NULL);
+    sender_begins(&w);
+    advance(&w, 15000);
+    log_for_a_peer(&w);
+    assert_int_equal(w.cancels, 0);
+    end(&w);
+}
+
+/* ---- Holds ---- */
+
+static void a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt(void **state)
+{
+    (void)state;
+    for (int overtaken = 0; overtaken < 2; overtaken++) {
+        struct world w;
+        struct wire_time logged;
+        begin(&w, 1);
+        const struct wire_time began = wall(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        advance(&w, 5000);
+        notifier_hold(w.nt, w.now, true);
+        if (overtaken)
+            log_for_a_peer(&w);
+        answer(&w, 0, SEND_DONE, "");
+        assert_true(nflog_timestamp(w.log, STR("{}:{}:r/webhook/0"), &logged));
+        assert_int_equal(wire_time_sub_ns(logged, began), overtaken ? 5000000000 : 0);
+        assert_int_equal(w.records, !overtaken);
+        assert_int_equal(outcome(&w), 1);
+        end(&w);
+    }
+}
+
+static void after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    mark(&w);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 8000) };
+    flush_with(&w, v, 2, NULL, NULL);
+    advance(&w, 7500);
+    reply(&w, "a", CLAIM_BUSY, 30000);
+    notifier_hold(w.nt, w.now, false); /* it is not held */
+    notifier_hold(w.nt, w.now, true);
+    advance(&w, 1000);
+    notifier_hold(w.nt, w.now, false);
+    advance(&w, 0);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @8500 due 2; attempt 1");
+    assert_true(w.attempts[0].n->alerts[1].resolved);
+    end(&w);
+}
+
+static void a_flush_that_is_held_halfway_begins_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS), put(&w, "C", HOUR_MS) };
+    silence_all(&w, "A");
+    start_flush(&w, v, 3, NULL, NULL);
+    notifier_step(w.nt, w.now, wall(&w), 8, &w.out); /* all but the last are hashed */
+    assert_true(w.out.n == 1 && w.out.v[0].notice.kind == NOTIFY_NOTICE_FLUSHING && w.out.v[0].notice.alerts == 3);
+    notify_out_reset(&w.out);
+    notifier_hold(w.nt, w.now, true);
+    silence_all(&w, "B");
+    notifier_hold(w.nt, w.now, false);
+    notifier_step(w.nt, w.now, wall(&w), 1000, &w.out);
+    assert_int_equal(w.out.n, 1);
+    take_effects(&w);
+    assert_true(w.attempts[0].n->alerts_count == 1 && w.attempts[0].n->alerts[0].alert == v[2]->value);
+    answer(&w, 0, SEND_DONE, "");
+    flush(&w, v[1]);
+    flush(&w, v[2]);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void a_run_that_is_held_until_its_deadline_fails(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    notifier_hold(w.nt, w.now, true);
+    advance(&w, 80000);
+    EXPECT(&w, "@75000 failed");
+    assert_string_equal(w.error, "context deadline exceeded");
+    assert_int_equal(total(&w) + failed(&w, "contextDeadlineExceeded"), 0);
+    end(&w);
+}
+
+/* ---- Ends ---- */
+
+static void the_errors_of_all_integrations_are_one_line_each(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    answer(&w, 1, SEND_FAIL, "no");
+    assert_int_equal(outcome(&w), -1);
+    advance(&w, 60000);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "late");
+    EXPECT(&w, "@0 attempt 1; attempt 1; refused; @60000 refused; failed");
+    assert_string_equal(w.error, "r/webhook[1]: notify retry canceled due to unrecoverable error after 1 attempts: no\n"
+                                 "r/webhook[0]: notify retry canceled after 2 attempts: context deadline exceeded");
+    end(&w);
+}
+
+static void flushes_are_done_in_order_but_for_those_that_are_abandoned(void **state)
+{
+    (void)state;
+    for (size_t gone = 0; gone < 3; gone++) {
+        struct world w;
+        struct notify_flush *f[4];
+        begin(&w, 0);
+        for (size_t i = 0; i < 4; i++) {
+            if (i == 3)
+                notifier_abandon(w.nt, f[gone], &w.out);
+            f[i] = flush(&w, put(&w, "A", HOUR_MS));
+        }
+        for (size_t i = 0; i < 4; i++)
+            if (i != gone) {
+                assert_ptr_equal(notifier_done(w.nt), f[i]);
+                assert_true(notify_flush_ok(f[i]) && notify_flush_owner(f[i]) == &w);
+            }
+        assert_null(notifier_done(w.nt));
+        EXPECT(&w, "");
+        end(&w);
+    }
+}
+
+static void a_flush_that_is_abandoned_in_line_lets_the_others_go_on(void **state)
+{
+    (void)state;
+    for (size_t gone = 0; gone < 3; gone++) {
+        struct world w;
+        struct notify_flush *f[4];
+        begin(&w, 0);
+        mark(&w);
+        struct alert_slot *s = put(&w, "A", HOUR_MS);
+        for (size_t i = 0; i < 4; i++) {
+            if (i == 3)
+                notifier_abandon(w.nt, f[gone], &w.out);
+            f[i] = start_flush(&w, &s, 1, NULL, NULL);
+        }
+        advance(&w, 100000);
+        EXPECT(&w, "@0 cancelled");
+        assert_string_equal(w.error, "context canceled");
+        assert_int_equal(outcome(&w) + outcome(&w) + outcome(&w), 3);
+        assert_int_equal(s->refs, 0);
+        end(&w);
+    }
+}
+
+static void an_abandoned_attempt_that_fails_is_not_made_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    mark(&w);
+    notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
+    notifier_cancel_all(w.nt, &w.out);
+    assert_int_equal(w.out.v[0].attempt.id + w.out.v[1].attempt.id, w.attempts[0].id + w.attempts[1].id);
+    answer(&w, 0, SEND_RETRY, "down");
+    answer(&w, 1, SEND_RETRY, "down");
+    advance(&w, 100000);
+    EXPECT(&w, "@0 attempt 1; attempt 1; cancel; cancel; cancelled");
+    assert_int_equal(failed(&w, "contextCanceled"), 2);
+    end(&w);
+}
+
+/* ---- Metrics ---- */
+
+static void write_sample(void *arg, const struct metric_sample *s)
+{
+    if (!str_starts(str_c(s->desc->name), STR("alertmanager_notification")) || !s->desc->vec_labels)
+        return;
+    buf_c(arg, s->desc->name + STR("alertmanager_notification").n + 1);
+    for (size_t i = 0; i < s->labels_count; i++)
+        buf_printf(arg, " %.*s", STR_ARG(s->label_values[i]));
+    buf_printf(arg, " %g;", s->histogram ? (double)s->histogram->buckets[1] : s->value);
+}
+
+static size_t series(struct world *w, bool named, const char *text)
+{
+    struct metric_registry *r = metric_registry_new();
+    struct buf all = { 0 };
+    size_t n = 0;
+    metric_registry_add(r, named ? notify_metrics_named : notify_metrics, named ? notify_metrics_named_count : notify_metrics_count,
+                        notifier_stats(w->nt), NULL, NULL);
+    metric_registry_walk(r, write_sample, &all);
+    for (struct str rest = buf_view(&all), line; rest.n && str_split(&rest, ';', &line);)
+        n += str_contains(line, str_c(text));
+    metric_registry_free(r);
+    buf_deinit(&all);
+    return n;
+}
+
+static void every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload(void **state)
+{
+    (void)state;
+    for (int named = 0; named < 2; named++) {
+        struct world w;
+        const size_t each = 4 + SEND_REASONS;
+        begin_with(&w, 2, (struct notify_options){ .receiver_names_in_metrics = named });
+        notifier_configure(w.nt, &w.receivers);
+        assert_int_equal(series(&w, named, named ? "webhook r " : "webhook "), each);
+        assert_int_equal(series(&w, named, " 0"), named ? each : RECEIVER_KINDS * each);
+        assert_true(gauge_get(&notifier_stats(w.nt)->receivers) == 1 && gauge_get(&notifier_stats(w.nt)->integrations) == 2);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        result(&w, (struct notify_result){ .verdict = SEND_FAIL, .reason = SEND_REASON_AUTH, .error = STR("no"), .requests = 3, .seconds = 2 });
+        static const char *const counted[][2] = {
+            { "_total webhook 2", "_total webhook r 2" },
+            { "requests_total webhook 4", "requests_total webhook r 4" },
+            { "requests_failed_total webhook 1", "requests_failed_total webhook r 1" },
+            { "_failed_total webhook authError 1", "_failed_total webhook r authError 1" },
+            { "latency_seconds webhook 1", "latency_seconds webhook r 1" },
+        };
+        for (size_t reloads = 0; reloads < 2; reloads++, notifier_configure(w.nt, &w.receivers))
+            for (size_t i = 0; i < ARRAY_LEN(counted); i++)
+                assert_int_equal(series(&w, named, counted[i][named]), !(named && reloads));
+        end(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1135,6 +2021,42 @@ int main(void)
         cmocka_unit_test(refusal_of_a_borrowed_turn_does_not_use_up_the_own),
         cmocka_unit_test(borrowed_turn_that_hangs_makes_way_for_the_own),
         cmocka_unit_test(held_alert_whose_end_a_peer_has_told_is_over),
+        cmocka_unit_test(a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time),
+        cmocka_unit_test(before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
+        cmocka_unit_test(an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says),
+        cmocka_unit_test(a_turn_that_is_lent_during_the_back_off_is_taken_when_that_ends),
+        cmocka_unit_test(a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near),
+        cmocka_unit_test(in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to),
+        cmocka_unit_test(a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it),
+        cmocka_unit_test(the_own_time_follows_the_position_down_but_not_up),
+        cmocka_unit_test(when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
+        cmocka_unit_test(who_is_about_to_try_says_so_to_those_behind_it),
+        cmocka_unit_test(a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds),
+        cmocka_unit_test(an_attempt_is_overdue_by_what_the_receiver_usually_takes),
+        cmocka_unit_test(without_a_peer_timeout_an_attempt_has_upstreams),
+        cmocka_unit_test(an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long),
+        cmocka_unit_test(a_receiver_hangs_until_it_says_anything_and_both_is_told_once),
+        cmocka_unit_test(a_way_that_hangs_offers_its_turn_once_and_borrows_none),
+        cmocka_unit_test(a_borrowed_turn_that_began_a_peer_timeout_early_or_less_is_not_given_up),
+        cmocka_unit_test(an_attempt_that_hangs_makes_way_for_the_group_after_a_reload),
+        cmocka_unit_test(the_back_off_grows_by_half_up_to_a_minute),
+        cmocka_unit_test(after_sixteen_failures_one_attempt_is_made_each_50_ms_and_a_success_wakes_four),
+        cmocka_unit_test(a_turn_that_is_spared_is_offered_and_fails_with_the_error_of_the_others),
+        cmocka_unit_test(a_notification_has_the_group_and_its_notice_the_first_alerts),
+        cmocka_unit_test(receiver_data_of_every_kind_comes_back),
+        cmocka_unit_test(a_group_of_any_size_is_worked_through_in_slices_and_known_again_in_any_order),
+        cmocka_unit_test(a_retry_leaves_out_what_was_silenced_a_second_after_it_looked),
+        cmocka_unit_test(a_peers_newer_entry_makes_a_run_look_at_its_alerts_again),
+        cmocka_unit_test(an_attempt_that_hangs_goes_on_if_a_peer_has_said_only_a_part),
+        cmocka_unit_test(a_success_that_is_read_after_a_pause_is_as_old_as_its_attempt),
+        cmocka_unit_test(after_a_hold_alerts_are_looked_at_again_and_permission_is_asked_anew),
+        cmocka_unit_test(a_flush_that_is_held_halfway_begins_again),
+        cmocka_unit_test(a_run_that_is_held_until_its_deadline_fails),
+        cmocka_unit_test(the_errors_of_all_integrations_are_one_line_each),
+        cmocka_unit_test(flushes_are_done_in_order_but_for_those_that_are_abandoned),
+        cmocka_unit_test(a_flush_that_is_abandoned_in_line_lets_the_others_go_on),
+        cmocka_unit_test(an_abandoned_attempt_that_fails_is_not_made_again),
+        cmocka_unit_test(every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
