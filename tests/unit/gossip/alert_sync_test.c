@@ -359,6 +359,144 @@ static void nobody_is_asked_when_alone(void **state)
     assert_int_equal(counter_get(&sides[0].stats.digests_sent), 0);
 }
 
+/* ---- One replica, r0, and messages by hand ---- */
+
+/* From r1, of round 9: `hashes` words of zero, then these. */
+static void tell(const char *key, size_t hashes, const uint64_t *words, size_t n)
+{
+    struct buf b = { 0 };
+    buf_str(&b, STR("\1\2r1\x09\0\0\0"));
+    buf_fill(&b, 0, 8 * hashes);
+    for (size_t i = 0; i < n; i++)
+        buf_le64(&b, words[i]);
+    step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE, .key = str_c(key), .bytes = buf_view(&b) });
+    buf_deinit(&b);
+}
+
+/* The bytes of the one message of its next step; empty: there is none. */
+static struct str next_message(enum alert_sync_event_kind kind, const char *key)
+{
+    step(0, &(struct alert_sync_event){ .kind = kind });
+    assert_true(sides[0].out.count <= 1);
+    assert_true(!sides[0].out.count || str_eq(sides[0].out.msgs[0].key, str_c(key)));
+    return sides[0].out.count ? sides[0].out.msgs[0].bytes : STR_EMPTY;
+}
+
+static void the_mix_is_splitmix64(void **state)
+{
+    (void)state;
+    assert_int_equal(alert_sync_mix(0, true), 0xe220a8397b1dcdaf);
+    assert_int_equal(alert_sync_mix(0, false), 0x6e789e6aa1b965f4);
+    assert_false(alert_sync_key(STR(ALERT_SYNC_NEWS)));
+}
+
+static void an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_out(void **state)
+{
+    (void)state;
+    enum { UNKNOWN = INT32_MIN, SOON = 2 * ALERT_SYNC_INTERVAL_MS, OLD = -ALERT_SYNC_RECENT_MS };
+    static const struct {
+        int64_t ours, theirs, newer; /* ends, from now */
+        bool asked;
+    } cases[] = { { UNKNOWN, OLD + 1, 0, true }, { UNKNOWN, OLD, 0, false },      { 1, 0, 1, true },           { 1, 0, 0, false },
+                  { 99999, OLD, 1, true },       { 0, 1, 1, true },               { SOON, SOON + 1, 1, true }, { SOON + 1, 99999, 1, false },
+                  { SOON, SOON, 1, false },      { OLD - 9, OLD, 1, false },      { OLD, OLD + 1, 1, true } };
+    begin(2);
+    for (uint64_t i = 0; i < ARRAY_LEN(cases); i++) {
+        if (cases[i].ours != UNKNOWN)
+            put(0, i, wall + cases[i].ours, 100);
+        for (int again = 0; again < 3; again++) { /* once in a round */
+            if (again == 2)
+                (void)next_message(ALERT_SYNC_HURRY, ALERT_SYNC_DIGEST);
+            tell(ALERT_SYNC_LIST, 0, (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs), (uint64_t)(100 + cases[i].newer) }, 3);
+            assert_int_equal(sides[0].out.count, cases[i].asked && again != 1);
+        }
+        assert_true(!cases[i].asked || (sides[0].out.msgs[0].bytes.n == 16 && get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
+    }
+    assert_true(counter_get(&sides[0].stats.fetches_sent) == 12 && counter_get(&sides[0].stats.refused) == 0);
+}
+
+static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_sixteen(void **state)
+{
+    (void)state;
+    struct alert_sync_out out = { 0 };
+    begin(1);
+    for (uint64_t i = 0; i < 4; i++)
+        put(0, i, wall + (i < 2 ? 2 : 6) * ALERT_SYNC_INTERVAL_MS + (wall_ms)(i % 2), 5);
+    for (size_t peers = 1; peers <= 17; peers++, alert_sync_out_reset(&out)) {
+        for (int twice = 0; twice < 2; twice++)
+            alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { (char[]){ (char)('a' + peers) }, 1 } }, &out);
+        alert_sync_out_reset(&out);
+        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
+        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_TIMER }, &out);
+        assert_int_equal(out.count, peers < 16 ? peers : 16);
+        assert_int_equal(out.msgs[0].bytes.n, 8 + 8 * ALERT_SYNC_BUCKETS + (peers <= 16 ? 24 : 72));
+        assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && get_le32(out.msgs[0].bytes.p + 4) == peers);
+        for (size_t i = 1; i < out.count; i++)
+            assert_true(str_eq(out.msgs[i].bytes, out.msgs[0].bytes) && !str_eq(out.msgs[i].to, out.msgs[i - 1].to));
+        assert_int_equal(alert_sync_deadline(sides[0].sync).ms, now.ms + ALERT_SYNC_INTERVAL_MS);
+    }
+    alert_sync_out_deinit(&out);
+}
+
+static void of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_longer(void **state)
+{
+    (void)state;
+    begin(2);
+    for (uint64_t i = 1; i <= 3; i++)
+        put(0, i, 50, 50); /* long over: in no hash */
+    put(0, UINT64_MAX, wall + 1000, 50);
+    tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
+    const struct str list = next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST);
+    assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 && get_le64(list.p + 8) == UINT64_MAX && get_le64(list.p + 32) == 3);
+    assert_true(counter_get(&sides[0].stats.digests_received) == 1 && counter_get(&sides[0].stats.lists_sent) == 1);
+    assert_true(mono_before(now, alert_sync_deadline(sides[0].sync)));
+}
+
+static void lists_are_cut_into_slices_and_a_bucket_of_thousands_short(void **state)
+{
+    (void)state;
+    begin(2);
+    for (uint64_t i = 0; i < 4096 + 8193; i++)
+        put(0, (uint64_t)(i >= 4096) << 56 | i, wall + 99999, 50);
+    for (int twice = 0; twice < 2; twice++) { /* a newer digest begins anew */
+        tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, NULL, 0);
+        assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 8 + 24 * 4096);
+    }
+    assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 8 + 24 * 8192);
+    assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 0);
+    assert_true(mono_before(now, alert_sync_deadline(sides[0].sync)));
+}
+
+static void messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_order(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *key;
+        size_t most, each; /* words */
+    } bounds[] = { { ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS + 3 * 32768, 3 }, { ALERT_SYNC_LIST, 3 * 8192, 3 }, { ALERT_SYNC_FETCH, 8192, 1 } };
+    begin(2);
+    const struct counter *refused = &sides[0].stats.refused;
+    for (size_t i = 0; i < ARRAY_LEN(bounds); i++)
+        for (size_t more = 0; more < 2; more++) {
+            tell(bounds[i].key, bounds[i].most + more * bounds[i].each, NULL, 0);
+            assert_int_equal(counter_get(refused), i + more);
+        }
+    meet(0, 1, ALERT_SYNC_PEER_DOWN); /* with its jobs */
+    meet(0, 1, ALERT_SYNC_PEER_UP);
+    tell(ALERT_SYNC_FETCH, 0, NULL, 0);
+    for (uint64_t round = 0; round < 2; round++) {
+        for (uint64_t i = 1; i <= 9; i++) {
+            put(0, i, wall + 99999, 50);
+            tell(ALERT_SYNC_FETCH, 256, &i, 1);
+        }
+        for (uint64_t i = 1; i <= 8; i++) {
+            assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n, 0); /* a slice of those it has not */
+            assert_int_equal(get_le64(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).p), i);
+        }
+        assert_int_equal(counter_get(refused), 5 + round);
+    }
+}
+
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -372,6 +510,12 @@ int main(void)
         T(a_newcomer_does_not_wait_for_the_round_and_work_is_sliced),
         T(strangers_and_damage_are_refused),
         T(nobody_is_asked_when_alone),
+        T(the_mix_is_splitmix64),
+        T(an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_out),
+        T(a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_sixteen),
+        T(of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_longer),
+        T(lists_are_cut_into_slices_and_a_bucket_of_thousands_short),
+        T(messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

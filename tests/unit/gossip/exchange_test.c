@@ -1,5 +1,6 @@
 #include "unit/gossip/one_node.h"
 
+#include "crypto/aead.h"
 #include "wire/lzw.h"
 
 static struct one o;
@@ -549,6 +550,272 @@ static void a_few_bytes_that_become_many_do_not_hold_up_the_others(void **state)
     buf_deinit(&message);
 }
 
+static uint64_t dial_for(enum gossip_event_kind kind, uint64_t tag)
+{
+    one_step(&o, &(struct gossip_event){ .kind = kind, .addr = one_addr(2), .tag = tag });
+    return one_effect(&o, GOSSIP_DIAL)->stream;
+}
+
+static void each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_own_event(void **state)
+{
+    (void)state;
+    one_no_probes(&o);
+    const uint64_t id = dial_for(GOSSIP_JOIN, 5);
+    one_state(&o, id, STR_EMPTY);
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, STR("early"));
+    one_pass(&o, 9999);
+    assert_int_equal(o.out.count, 0);
+    one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+    one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+    one_pass(&o, 9999);
+    assert_int_equal(o.out.count, 0);
+    one_state(&o, id, STR("12345"));
+    assert_true(counter_get(&o.stats.sent_full) == 1 && counter_get(&o.stats.sent_size_full) == 5 && one_effect(&o, GOSSIP_WRITE)->stream == id);
+    one_pass(&o, 9999);
+    msg_ack_encode(&b, &(struct msg_ack){ 0 });
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+    const struct gossip_effect *e = one_effect(&o, GOSSIP_JOINED);
+    assert_true(str_eq(e->bytes, STR("received invalid msgType, expected pushPullMsg")) && gossip_addr_eq(e->addr, one_addr(2)));
+    assert_true(one_effect(&o, GOSSIP_ABORT)->stream == id && !one_effect(&o, GOSSIP_COMPARED));
+}
+
+static void a_comparison_with_a_tag_is_over_with_the_last_of_its_streams(void **state)
+{
+    (void)state;
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = 4 });
+    assert_int_equal(one_effect(&o, GOSSIP_COMPARED)->tag, 4);
+    one_crowd(&o, 0, 2, false);
+    (void)dial_for(GOSSIP_JOIN, 5);
+    const uint64_t untagged = dial_for(GOSSIP_COMPARE, 0), first = dial_for(GOSSIP_COMPARE, 5);
+    assert_true(one_effects(&o, GOSSIP_DIAL) == 2 && !one_effect(&o, GOSSIP_COMPARED));
+    const uint64_t ids[] = { untagged, first, first + 2 };
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+        one_stream(&o, GOSSIP_STREAM_CLOSED, ids[i], STR_EMPTY);
+        assert_int_equal(one_effects(&o, GOSSIP_COMPARED), i == 2);
+        assert_true(str_ends(one_effect(&o, GOSSIP_LOG)->bytes, STR(":9094 failed: EOF")));
+    }
+    assert_int_equal(one_effect(&o, GOSSIP_COMPARED)->tag, 5);
+}
+
+static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **state)
+{
+    (void)state;
+    one_no_probes(&o);
+    one_crowd(&o, 0, 4, true);
+    struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT), node("n2", 4, GOSSIP_GONE), node("n3", 5, 4) };
+    struct buf damaged = { 0 };
+    gossip_full_state_add(&damaged, STR("sil"), STR("x"));
+    buf_c(&damaged, "\x0a\x05");
+    put_push_pull(&b, false, nodes, 4, buf_view(&damaged));
+    one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
+    one_expect_log(&o, LOG_WARN, "Received a full state that does not decode");
+    assert_true(one_effects(&o, GOSSIP_DELIVER) == 1 && gossip_addr_eq(one_effect(&o, GOSSIP_DELIVER)->addr, one_addr(2)));
+    assert_true(counter_get(&o.stats.received_full) == 1 && counter_get(&o.stats.received_size_full) == damaged.n);
+    (void)join();
+    size_t used, seen = 0;
+    struct msg_node m;
+    for (struct str rest = written.nodes; rest.n; rest = str_from(rest, used), seen++) {
+        static const int64_t states[] = { GOSSIP_SUSPECT, GOSSIP_SUSPECT, GOSSIP_GONE, GOSSIP_ALIVE };
+        assert_int_equal(msg_node_decode(rest, &m, &used), MSG_OK);
+        assert_int_equal(m.state, m.name.n == 2 ? states[m.name.p[1] - '0'] : GOSSIP_ALIVE);
+        assert_true(m.port == 9094 && m.incarnation == 1 && m.addr.n == 4 && str_eq(m.meta, STR(GOSSIP_META)));
+    }
+    assert_int_equal(seen, 5);
+    buf_deinit(&damaged);
+}
+
+static void what_anybody_speaks_must_be_understood_by_all_that_live(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *vsn;
+        enum gossip_state state;
+        bool ok;
+    } cases[] = { { "\2\2\2\0\0\0", GOSSIP_ALIVE, true }, { "\3\5\3\0\0\0", GOSSIP_DEAD, true }, { "\1\1\1\0\0\0", GOSSIP_DEAD, true },
+                  { "\1\6\5\0\0\0", GOSSIP_DEAD, true },  { "\1\6\6\0\0\0", GOSSIP_DEAD, false }, { "\1\5\2\0\1\1", GOSSIP_DEAD, false } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++, buf_reset(&b)) {
+        struct msg_node n = node("a", 2, cases[i].state);
+        n.vsn = str_of(cases[i].vsn, VSN_BYTES);
+        n.incarnation = 0; /* it does not stay */
+        put_push_pull(&b, true, &n, 1, STR_EMPTY);
+        one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
+        assert_int_equal(one_effect(&o, GOSSIP_JOINED)->ok, cases[i].ok);
+    }
+    one_expect_log(&o, LOG_WARN, "Push/Pull not merged: protocol versions have no common range");
+    assert_int_equal(counter_get(&o.stats.received_full), 0);
+}
+
+static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_each_time(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t bytes;
+        const char *line;
+    } states[] = {
+        { GOSSIP_STATE_WARN_BYTES, "Full state of 12582912 bytes nears the 20971520 that Alertmanager takes" },
+        { GOSSIP_STATE_BYTES_MAX, NULL },
+        { GOSSIP_STATE_BYTES_MAX + 1, "Full state of 20971521 bytes is over what Alertmanager takes; peer falls behind: 10.0.0.2:9094" },
+        { GOSSIP_STATE_WARN_BYTES - 1, NULL },
+        { GOSSIP_STATE_BYTES_MAX, "Full state of 20971520 bytes nears the 20971520 that Alertmanager takes" },
+    };
+    buf_fill(&b, 0, GOSSIP_STATE_BYTES_MAX + 1);
+    for (size_t i = 0; i < ARRAY_LEN(states); i++) {
+        const uint64_t id = dial_for(GOSSIP_JOIN, 1);
+        one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+        one_state(&o, id, str_of(b.p, states[i].bytes));
+        if (states[i].line)
+            one_expect_log(&o, LOG_WARN, states[i].line);
+        else
+            assert_null(one_effect(&o, GOSSIP_LOG));
+    }
+    buf_deinit(&b);
+}
+
+static void push_pulls_are_rarer_by_one_interval_for_each_doubling_beyond_32_nodes(void **state)
+{
+    (void)state;
+    static const unsigned nodes[] = { 1, 32, 33, 64, 65 }, minutes[] = { 0, 1, 2, 2, 3 };
+    one_no_probes(&o);
+    for (size_t i = 1; i < ARRAY_LEN(nodes); i++) {
+        int64_t at[2];
+        one_crowd(&o, nodes[i - 1], nodes[i] - nodes[i - 1], false);
+        for (size_t k = 0; k < 2; at[k++] = o.now.ms)
+            do {
+                one_forget(&o);
+                one_pass(&o, gossip_deadline(o.g).ms - o.now.ms);
+            } while (!one_effect(&o, GOSSIP_DIAL));
+        assert_int_equal(at[1] - at[0], 60000 * minutes[i]);
+    }
+}
+
+static void the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_to_others(void **state)
+{
+    (void)state;
+    put_push_pull(&b, false, NULL, 0, STR_EMPTY);
+    uint64_t ids[GOSSIP_STREAMS_MAX];
+    for (unsigned i = 0; i < GOSSIP_STREAMS_MAX; i++)
+        ids[i] = one_accept(&o, i < 60 ? 2 : 3);
+    one_stream(&o, GOSSIP_STREAM_BYTES, ids[60], buf_view(&b));
+    const uint64_t newcomer = one_accept(&o, 4);
+    assert_int_equal(one_effect(&o, GOSSIP_ABORT)->stream, ids[61]);
+    ids[61] = newcomer;
+    for (unsigned i = 0; i < GOSSIP_STREAMS_MAX; i++) {
+        one_stream(&o, GOSSIP_STREAM_BYTES, ids[i], buf_view(&b));
+        assert_int_equal(one_effects(&o, GOSSIP_CLOSE), i == GOSSIP_STREAMS_MAX - 1);
+    }
+    assert_int_equal(counter_get(&o.stats.streams_refused), 2);
+    one_stream(&o, GOSSIP_STREAM_EOF, ids[0], STR_EMPTY); /* half closed: it is answered all the same */
+    one_state(&o, ids[0], STR_EMPTY);
+    (void)wrote(false);
+    assert_false(written.header.join);
+    one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 4), buf_view(&b));
+    assert_non_null(one_effect(&o, GOSSIP_NEED_STATE));
+}
+
+static void count_nonce(void *arg, uint8_t nonce[12])
+{
+    (void)arg;
+    memset(nonce, 1, 12);
+}
+
+static void start_sealed(const char *label, bool encrypted)
+{
+    struct gossip_config config = one_config();
+    struct err err;
+    config.label = str_c(label);
+    config.nonce = count_nonce;
+    config.keyring = encrypted ? gossip_keyring_of(&(struct str){ "0123456789abcdef", 16 }, 1, &err) : NULL;
+    one_free(&o);
+    one_new_with(&o, &config);
+}
+
+static void a_message_is_read_byte_by_byte_through_every_layer(void **state)
+{
+    (void)state;
+    for (unsigned layers = 0; layers < 8; layers++) {
+        struct buf part = { 0 }, plain = { 0 };
+        const struct str data = { (char[300]){ 0 }, layers & 4 ? 300 : 1 }; /* the long one is compressed */
+        start_sealed(layers & 1 ? "mesh" : "", layers & 2);
+        gossip_part_encode(&part, STR("sil"), data);
+        msg_user_header_encode(&plain, part.n);
+        buf_str(&plain, buf_view(&part));
+        buf_reset(&b);
+        stream_seal(&o.seal, &o.scratch, &b, buf_view(&plain), true);
+        const uint64_t id = one_accept(&o, 2);
+        for (size_t i = 0; i < b.n; i++) {
+            one_stream(&o, GOSSIP_STREAM_BYTES, id, str_of(b.p + i, 1));
+            assert_int_equal(o.out.count, i + 1 == b.n ? 2 : 0);
+        }
+        assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->bytes, data) && one_effect(&o, GOSSIP_CLOSE));
+        assert_int_equal(o.g->stream_bytes, 0);
+        buf_deinit(&part);
+        buf_deinit(&plain);
+    }
+}
+
+static void a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one(void **state)
+{
+    (void)state;
+    enum { LABEL, CRYPT, BAD };
+    static const struct {
+        bool encrypted;
+        struct str bytes; /* then it ends */
+        int counted;
+        const char *answer;
+    } cases[] = {
+        { false, STR_INIT("\xf4\0"), LABEL, NULL },
+        { false, STR_INIT("\xf4\1n"), LABEL, NULL },
+        { false, STR_INIT("\6"), LABEL, NULL },
+        { false, STR_INIT("\xf4\1"), BAD, NULL },
+        { false, STR_INIT("\xf4\1m"), BAD, "unexpected EOF" },
+        { false, STR_INIT("\xf4\1m\6"), BAD, NULL },
+        { false, STR_INIT("\xf4\1m\x09\xc1"), BAD, "msgpack decode error" },
+        { false, STR_INIT("\xf4\1m\x08\x81\xaaUserMsgLen\xff"), BAD, NULL },
+        { true, STR_INIT("\xf4\1m\6"), CRYPT, "Encryption is configured but remote state is not encrypted" },
+        { true, STR_INIT("\xf4\1m\x0a\2\x80\0\1"), CRYPT, "Remote node state is larger than limit" },
+        { true, STR_INIT("\xf4\1m\x0a\2\x80\0\0"), BAD, "unexpected EOF" },
+        { true, STR_INIT("\xf4\1m\x0a\0\0\0\1x"), CRYPT, "No installed keys could decrypt the message" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct str text;
+        size_t used;
+        start_sealed("m", cases[i].encrypted);
+        const uint64_t id = one_accept(&o, 2);
+        one_stream(&o, GOSSIP_STREAM_BYTES, id, cases[i].bytes);
+        if (o.out.count == 0)
+            one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
+        assert_int_equal(o.out.count, cases[i].answer ? 2 : 1);
+        assert_int_equal(o.out.effects[o.out.count - 1].kind, GOSSIP_CLOSE);
+        assert_true(!cases[i].answer || (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK && str_eq(text, str_c(cases[i].answer))));
+        const struct counter *dropped[] = { &o.stats.streams_dropped_label, &o.stats.streams_dropped_crypt, &o.stats.streams_dropped_bad };
+        for (int k = LABEL; k <= BAD; k++)
+            assert_int_equal(counter_get(dropped[k]), k == cases[i].counted);
+    }
+}
+
+static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void **state)
+{
+    (void)state;
+    struct buf packed = { 0 }, message = { 0 };
+    msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = GOSSIP_STATE_NODES_MAX, .user_state_bytes = GOSSIP_STREAM_BYTES_MAX });
+    one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
+    assert_int_equal(o.out.count, 0);
+    lzw_encode(buf_view(&b), &packed);
+    msg_compress_encode(&message, buf_view(&packed));
+    one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&message));
+    assert_true(str_eq(one_effect(&o, GOSSIP_JOINED)->bytes, STR("message is cut")));
+    for (size_t more = 0; more < 2; more++) {
+        buf_reset(&b);
+        msg_user_header_encode(&b, GOSSIP_STREAM_BYTES_MAX + more);
+        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
+        assert_int_equal(o.out.count, more);
+        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), (struct str){ (char[4097]){ MSG_PING, '\xc1' }, 4096 + more });
+        assert_int_equal(o.out.count, more);
+    }
+    buf_deinit(&packed);
+    buf_deinit(&message);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -578,7 +845,18 @@ int main(void)
         T(a_state_that_comes_too_late_is_dropped),
         T(push_pulls_come_in_their_interval),
         T(a_node_that_was_lost_is_asked_for_its_state_when_it_is_back),
+        T(each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_own_event),
+        T(a_comparison_with_a_tag_is_over_with_the_last_of_its_streams),
+        T(lists_are_sent_whole_and_the_dead_in_them_only_suspected),
+        T(what_anybody_speaks_must_be_understood_by_all_that_live),
+        T(a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_each_time),
+        T(push_pulls_are_rarer_by_one_interval_for_each_doubling_beyond_32_nodes),
+        T(the_oldest_silent_stream_of_the_host_with_most_gives_way_and_one_place_is_left_to_others),
+        T(a_message_is_read_byte_by_byte_through_every_layer),
+        T(a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one),
+        T(the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not),
     };
+    crypto_init();
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     stream_reader_deinit(&written);
     buf_deinit(&b);

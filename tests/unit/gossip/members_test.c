@@ -427,6 +427,131 @@ static void each_membership_message_goes_out_four_times(void **state)
     assert_int_equal(about_b, 4);
 }
 
+static uint32_t incarnation_of(const char *name)
+{
+    struct gossip_member m;
+    assert_true(one_node(&o, name, &m));
+    return m.incarnation;
+}
+
+static void a_tocsin_is_known_by_the_first_three_bytes_of_its_meta(void **state)
+{
+    (void)state;
+    static const struct {
+        struct str meta;
+        bool tocsin;
+    } cases[] = { { STR_INIT("tc\2more"), true }, { STR_INIT("tc"), false }, { STR_INIT("tc\1"), true }, { STR_INIT("tc\0"), false },
+                  { STR_INIT("tx\1"), false },    { STR_INIT(""), false } };
+    one_alive(&o, "a", 2, 1);
+    for (uint32_t i = 0; i < ARRAY_LEN(cases); i++) {
+        one_alive_full(&o, STR("a"), one_addr(2), 2 + i, cases[i].meta, (struct str){ NULL, 0 });
+        const struct gossip_effect *e = one_effect(&o, GOSSIP_MEMBER_UPDATED);
+        assert_true(e->tocsin == cases[i].tocsin && str_eq(e->bytes, cases[i].meta) && gossip_addr_eq(e->addr, one_addr(2)) && !e->is_self);
+    }
+    one_alive(&o, "a", 2, 99);
+    assert_int_equal(o.out.count, 0);
+}
+
+static void what_is_said_of_this_node_is_refuted_unless_it_is_true_or_old(void **state)
+{
+    (void)state;
+    static const struct {
+        uint32_t incarnation;
+        const char *meta, *vsn;
+        uint32_t then;
+    } cases[] = { { 1, GOSSIP_META, NULL, 1 }, { 1, "", NULL, 2 }, { 1, "", NULL, 2 }, { 2, GOSSIP_META, "\1\4\2\0\0\0", 3 },
+                  { 7, GOSSIP_META, NULL, 8 }, { 9 + GOSSIP_INCARNATIONS_MAX, "", NULL, 8 },
+                  { 8 + GOSSIP_INCARNATIONS_MAX, "", NULL, 9 + GOSSIP_INCARNATIONS_MAX } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        one_alive_full(&o, STR("self"), one_addr(1), cases[i].incarnation, str_c(cases[i].meta), (struct str){ cases[i].vsn, VSN_BYTES });
+        assert_int_equal(incarnation_of("self"), cases[i].then);
+    }
+    assert_true(gauge_get(&o.stats.health_score) == 4);
+    one_alive(&o, "new", 2, UINT32_MAX); /* of a new one nothing is known */
+    assert_int_equal(incarnation_of("new"), UINT32_MAX);
+}
+
+static void changes_of_state_are_counted_logged_and_keep_their_incarnation(void **state)
+{
+    (void)state;
+    one_no_probes(&o);
+    one_alive(&o, "a", 2, 1);
+    one_alive(&o, "a", 3, 2);
+    one_expect_log(&o, LOG_WARN, "Conflicting address for peer a: ours 10.0.0.2:9094, theirs 10.0.0.3:9094");
+    one_accuse(&o, MSG_SUSPECT, "a", "b", 3);
+    assert_true(incarnation_of("a") == 3 && gauge_get(&o.stats.members) == 2);
+    one_accuse(&o, MSG_DEAD, "a", "b", 2);
+    one_pass(&o, 4000);
+    one_expect_log(&o, LOG_INFO, "Marking a as failed, suspect timeout reached (0 peer confirmations)");
+    one_accuse(&o, MSG_SUSPECT, "a", "b", 9);
+    assert_true(one_node_state(&o, "a") == GOSSIP_DEAD && gauge_get(&o.stats.members) == 1);
+    one_alive(&o, "a", 2, 4);
+    one_accuse(&o, MSG_DEAD, "a", "b", 6);
+    assert_int_equal(incarnation_of("a"), 6);
+}
+
+static void of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on(void **state)
+{
+    (void)state;
+    char long_name[GOSSIP_NAME_BYTES_MAX + 2] = { 0 };
+    one_no_probes(&o);
+    one_crowd(&o, 0, 3, false);
+    memset(long_name, 'x', GOSSIP_NAME_BYTES_MAX + 1);
+    one_accuse(&o, MSG_SUSPECT, "n0", long_name, 1);
+    one_accuse(&o, MSG_DEAD, "n0", long_name, 1);
+    assert_int_equal(one_node_state(&o, "n0"), GOSSIP_ALIVE);
+    one_accuse(&o, MSG_SUSPECT, "n0", long_name + 1, 1);
+    one_pass(&o, 23999);
+    assert_int_equal(one_node_state(&o, "n0"), GOSSIP_SUSPECT);
+    one_pass(&o, 1);
+    assert_int_equal(one_node_state(&o, "n0"), GOSSIP_DEAD);
+    one_pass(&o, 1000);
+    static const char *const accusers[] = { "a", "a", "b", "c", "d" };
+    for (size_t i = 0; i < ARRAY_LEN(accusers); i++) {
+        one_forget(&o);
+        one_accuse(&o, MSG_SUSPECT, "n1", accusers[i], 1);
+        one_pass(&o, 600);
+        assert_int_equal(one_sent(&o, MSG_SUSPECT), i == 1 || i == 4 ? 0 : 4);
+    }
+    one_accuse(&o, MSG_DEAD, "n2", long_name + 1, 1);
+    assert_int_equal(one_node_state(&o, "n2"), GOSSIP_DEAD);
+}
+
+static void a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds(void **state)
+{
+    (void)state;
+    const struct str name = STR("a");
+    one_pass(&o, 1000); /* on the beat of the probes */
+    one_alive(&o, "a", 2, 1);
+    histogram_observe(metric_vec_histogram(o.stats.pings_seconds, &name), 0);
+    one_command(&o, GOSSIP_BROADCAST, STR("sil"), (struct str){ (char[1000]){ 0 }, 1000 });
+    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    one_pass(&o, GOSSIP_TO_DEAD_MS);
+    assert_int_equal(one_node_state(&o, "a"), GOSSIP_DEAD);
+    one_pass(&o, 2000);
+    assert_int_equal(one_node_state(&o, "a"), -1);
+    assert_int_equal(counter_get(metric_vec_counter(o.stats.alive_messages, &name)), 0);
+    assert_int_equal(metric_vec_histogram(o.stats.pings_seconds, &name)->buckets[0], 0);
+}
+
+static void a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once(void **state)
+{
+    (void)state;
+    one_free(&o);
+    struct gossip_config config = one_config();
+    config.gossip_interval_ms = config.probe_interval_ms = 60000;
+    one_new_with(&o, &config);
+    one_alive(&o, "a", 2, 1);
+    one_command(&o, GOSSIP_LEAVE, STR_EMPTY, STR_EMPTY);
+    one_pass(&o, 5000);
+    one_command(&o, GOSSIP_LEAVE, STR_EMPTY, STR_EMPTY);
+    assert_int_equal(gossip_deadline(o.g).ms, o.now.ms + 5000);
+    one_pass(&o, 5000);
+    assert_int_equal(one_effects(&o, GOSSIP_LEFT), 1);
+    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    assert_int_equal(one_effects(&o, GOSSIP_LEFT), 0);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -459,6 +584,12 @@ int main(void)
         T(leaving_ends_after_ten_seconds_whatever_happens),
         T(transmit_limits_are_upstreams),
         T(each_membership_message_goes_out_four_times),
+        T(a_tocsin_is_known_by_the_first_three_bytes_of_its_meta),
+        T(what_is_said_of_this_node_is_refuted_unless_it_is_true_or_old),
+        T(changes_of_state_are_counted_logged_and_keep_their_incarnation),
+        T(of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on),
+        T(a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds),
+        T(a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

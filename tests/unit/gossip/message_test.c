@@ -162,6 +162,47 @@ static void addresses_print_as_go_does(void **state)
         assert_false(gossip_addr_parse(str_c(bad[i]), &a));
 }
 
+static void a_value_of_any_type_under_an_unknown_key_is_passed_to_the_byte(void **state)
+{
+    (void)state;
+    /* How it begins, by the msgpack specification, and how many bytes follow. */
+    static const struct {
+        struct str head;
+        size_t more;
+    } values[] = {
+        { STR_INIT("\x00"), 0 }, { STR_INIT("\x7f"), 0 }, { STR_INIT("\xe0"), 0 }, { STR_INIT("\xff"), 0 },
+        { STR_INIT("\xc0"), 0 }, { STR_INIT("\xc2"), 0 }, { STR_INIT("\xc3"), 0 }, { STR_INIT("\x80"), 0 },
+        { STR_INIT("\x8f"), 30 }, { STR_INIT("\x90"), 0 }, { STR_INIT("\x9f"), 15 }, { STR_INIT("\xa0"), 0 },
+        { STR_INIT("\xbf"), 31 }, { STR_INIT("\xc4\x03"), 3 }, { STR_INIT("\xc5\x01\x02"), 258 },
+        { STR_INIT("\xc6\0\0\x01\x02"), 258 }, { STR_INIT("\xd9\x83"), 131 }, { STR_INIT("\xda\x01\x02"), 258 },
+        { STR_INIT("\xdb\0\0\x01\x02"), 258 }, { STR_INIT("\xca"), 4 }, { STR_INIT("\xcb"), 8 },
+        { STR_INIT("\xcc"), 1 }, { STR_INIT("\xcd"), 2 }, { STR_INIT("\xce"), 4 }, { STR_INIT("\xcf"), 8 },
+        { STR_INIT("\xd0"), 1 }, { STR_INIT("\xd1"), 2 }, { STR_INIT("\xd2"), 4 }, { STR_INIT("\xd3"), 8 },
+        { STR_INIT("\xd4"), 2 }, { STR_INIT("\xd5"), 3 }, { STR_INIT("\xd6"), 5 }, { STR_INIT("\xd7"), 9 },
+        { STR_INIT("\xd8"), 17 }, { STR_INIT("\xdc\0\x03"), 3 }, { STR_INIT("\xdd\0\0\0\x03"), 3 },
+        { STR_INIT("\xde\0\x03"), 6 }, { STR_INIT("\xdf\0\0\0\x03"), 6 },
+        { STR_INIT("\xdc\x0f\xfd"), 4093 }, /* with the map, the key and itself: as many values as are taken */
+    };
+    struct msg_node node;
+    size_t used;
+    for (size_t i = 0; i < ARRAY_LEN(values); i++) {
+        buf_reset(&out);
+        buf_str(&out, B("\x81\xa1x"));
+        buf_str(&out, values[i].head);
+        buf_fill(&out, '\x01', values[i].more);
+        size_t whole = out.n;
+        buf_byte(&out, '\xc1');
+        for (size_t cut = 0; cut < whole; cut += cut < 300 ? 1 : 100)
+            assert_int_equal(msg_node_decode(str_of(out.p, cut), &node, &used), MSG_SHORT);
+        for (size_t n = whole; n <= out.n; n++) {
+            assert_int_equal(msg_node_decode(str_of(out.p, n), &node, &used), MSG_OK);
+            assert_int_equal(used, whole);
+        }
+    }
+    for (const char *never = "\xc1\xc7\xc8\xc9"; *never; never++)
+        assert_int_equal(msg_node_decode(str_of((char[]){ '\x81', '\xa1', 'x', *never }, 4), &node, &used), MSG_BAD);
+}
+
 #define T(f) cmocka_unit_test_setup(f, reset)
 int main(void)
 {
@@ -175,6 +216,7 @@ int main(void)
         T(a_map_that_never_ends_is_refused),
         T(parts_and_full_states_round_trip),
         T(addresses_print_as_go_does),
+        T(a_value_of_any_type_under_an_unknown_key_is_passed_to_the_byte),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     buf_deinit(&out);

@@ -450,6 +450,144 @@ static void silence_before_the_verdict_counts(void **state)
     assert_int_equal(peer_linger_ms(3000, 1000), 0);
 }
 
+static void expect_log(enum log_level level, const char *text)
+{
+    const struct peer_effect *e = first(PEER_LOG);
+    if (!e || e->level != level || !str_eq(e->bytes, str_c(text)))
+        fail_msg("%.*s instead of %s", STR_ARG(e ? e->bytes : STR_EMPTY), text);
+}
+
+/* To the next deadline, which is so far away. */
+static void wake_after(int64_t ms)
+{
+    assert_int_equal(peer_deadline(p).ms - now.ms, ms);
+    now.ms += ms;
+    step(&(struct peer_event){ .kind = PEER_TIMER });
+}
+
+static void joins_are_logged_and_counted_by_what_they_were_for(void **state)
+{
+    (void)state;
+    begin((const char *[]){ "am:9094" }, 1);
+    assert_int_equal(first(PEER_RESOLVE)->port, 9094);
+    resolved(first(PEER_RESOLVE)->tag, true, 2, 2u, 2u);
+    assert_int_equal(count(PEER_JOIN), 1);
+    const uint64_t tag = first(PEER_JOIN)->tag;
+    join_result(tag + 1, true);
+    resolved(0, true, 1, 3u);
+    step(&(struct peer_event){ .kind = PEER_START });
+    assert_int_equal(out.count, 0);
+    join_result(tag, false);
+    expect_log(LOG_WARN, "failed to join cluster 10.0.0.2:9094: why");
+    assert_true(str_eq(out.effects[2].bytes, STR("Waiting for gossip to settle...")));
+    (void)pass(8000, PEER_LOG);
+    wake_after(2000);
+    expect_log(LOG_INFO, "gossip settled; proceeding elapsed=10.000s");
+    join_result(first(PEER_JOIN)->tag, false);
+    expect_log(LOG_DEBUG, "reconnect failure to 10.0.0.2:9094 why");
+    wake_after(5000);
+    resolved(first(PEER_RESOLVE)->tag, false, 0);
+    join_result(first(PEER_JOIN_NAME)->tag, false);
+    expect_log(LOG_WARN, "refresh failure for  why");
+    assert_true(counter_get(&stats.refresh_join_failed) == 1 && counter_get(&stats.refresh_join) == 0);
+    wake_after(5000);
+    assert_int_equal(count(PEER_JOIN), 1);
+    wake_after(10000);
+    assert_int_equal(count(PEER_JOIN), 0); /* that one is under way */
+    const uint64_t look_up = first(PEER_RESOLVE)->tag;
+    step(&(struct peer_event){ .kind = PEER_STOP });
+    resolved(look_up, true, 1, 7u);
+    assert_int_equal(out.count, 0);
+}
+
+static void an_empty_name_is_asked_again_alone_and_named_when_it_stays_empty(void **state)
+{
+    (void)state;
+    begin((const char *[]){ "full:1", "slow:2", "empty:3" }, 3);
+    const uint64_t tag = first(PEER_RESOLVE)->tag;
+    resolved(tag, true, 1, 2u);
+    resolved(tag + 2, true, 0);
+    wake_after(2000);
+    assert_true(count(PEER_RESOLVE) == 1 && first(PEER_RESOLVE)->port == 3);
+    wake_after(13000);
+    assert_true(out.count == 1 && out.effects[0].kind == PEER_FATAL);
+    assert_true(str_eq(out.effects[0].bytes, STR("unable to initialize gossip mesh: no address for peer empty:3")));
+    assert_int_equal(peer_deadline(p).ms, MONO_NEVER.ms);
+}
+
+static void addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins(void **state)
+{
+    (void)state;
+    struct gossip_addr addrs[PEER_ADDRS_MAX + 1];
+    for (unsigned i = 0; i < ARRAY_LEN(addrs); i++)
+        addrs[i] = addr(100 + i);
+    begin((const char *[]){ "a:65535", "b:2" }, 2);
+    const uint64_t tag = first(PEER_RESOLVE)->tag;
+    resolved(tag + 1, true, 1, 2u);
+    step(&(struct peer_event){ .kind = PEER_RESOLVED, .tag = tag, .ok = true, .addrs = addrs, .addrs_count = ARRAY_LEN(addrs) });
+    assert_true(count(PEER_JOIN) == 256 && first(PEER_JOIN)->addr.port == 65535 && gauge_get(&stats.failed_peers) == PEER_ADDRS_MAX + 1);
+    for (uint64_t i = 0; i < 256; i++)
+        join_result(tag + 2 + i, false);
+    assert_int_equal(pass(10000, PEER_JOIN), 128);
+    wake_after(5000);
+    resolved(first(PEER_RESOLVE)->tag, true, 1, 7u);
+    assert_int_equal(first(PEER_JOIN)->addr.port, 65535);
+    assert_int_equal(pass(5000, PEER_JOIN), 127); /* the next ones, as far as there is room */
+}
+
+static void a_failed_address_is_forgotten_six_hours_after_it_failed_last(void **state)
+{
+    (void)state;
+    begin(NULL, 0);
+    for (unsigned i = 0; i < 2; i++) {
+        member(PEER_MEMBER_JOINED, i ? "b" : "a", 2 + i);
+        leave(i ? "b" : "a", false);
+        expect_log(LOG_INFO, i ? "b has left" : "a has left");
+        (void)pass(1, PEER_LOG);
+    }
+    leave("unknown", true);
+    assert_int_equal(out.count, 0);
+    (void)pass(6 * 3600 * 1000 - 3, PEER_LOG);
+    wake_after(1);
+    expect_log(LOG_DEBUG, "failed peer has timed out: 10.0.0.2:9094");
+    assert_int_equal(pass(299999, PEER_LOG), 0);
+    wake_after(1);
+    expect_log(LOG_DEBUG, "failed peer has timed out: 10.0.0.3:9094");
+}
+
+static void intervals_of_zero_switch_their_tasks_off(void **state)
+{
+    (void)state;
+    struct err err;
+    p = peer_new(&(struct peer_config){ .name = STR("m"), .gossip_interval_ms = 200, .settle_timeout_ms = 500 }, &stats, &err);
+    step(&(struct peer_event){ .kind = PEER_START });
+    wake_after(500);
+    expect_log(LOG_INFO, "gossip not settled but continuing anyway elapsed=0.500s");
+    assert_int_equal(peer_deadline(p).ms, MONO_NEVER.ms);
+    member(PEER_MEMBER_JOINED, "a", 2);
+    assert_int_equal(turns(1, 0).position, 0); /* it is not among them itself */
+}
+
+static void turns_are_in_the_order_of_names_with_64_ghosts_at_most(void **state)
+{
+    (void)state;
+    begin_lingering(NULL, 0, 11000);
+    for (unsigned i = 0; i < 66; i++)
+        member(PEER_MEMBER_JOINED, (char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 }, 2 + i);
+    for (unsigned i = 0; i < 65; i++)
+        leave((char[]){ i % 2 ? 'a' : 'z', (char)('0' + i * 29 % 66), 0 }, true);
+    const struct peer_view view = turns(66, 33);
+    for (size_t i = 1; i < view.turns_count; i++)
+        assert_true(str_cmp(view.turns[i - 1], view.turns[i]) < 0);
+    member(PEER_MEMBER_UPDATED, "m", 200);
+    assert_true(counter_get(&stats.updated) == 1 && str_eq(turns(66, 33).members[1].address, STR("10.0.0.200:9094")));
+    member(PEER_MEMBER_JOINED, "z0", 201);
+    expect_log(LOG_INFO, "z0 is back");
+    for (int i = 0; i < 100; i++) /* lines stay until the reset */
+        peer_step(p, now, &(struct peer_event){ .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED, .name = STR("x"), .addr = addr(9) }, &out);
+    expect_log(LOG_INFO, "z0 is back");
+}
+
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -474,6 +612,12 @@ int main(void)
         T(who_is_known_to_have_ended_gives_its_turn_up),
         T(who_comes_back_has_one_turn),
         T(silence_before_the_verdict_counts),
+        T(joins_are_logged_and_counted_by_what_they_were_for),
+        T(an_empty_name_is_asked_again_alone_and_named_when_it_stays_empty),
+        T(addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins),
+        T(a_failed_address_is_forgotten_six_hours_after_it_failed_last),
+        T(intervals_of_zero_switch_their_tasks_off),
+        T(turns_are_in_the_order_of_names_with_64_ghosts_at_most),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

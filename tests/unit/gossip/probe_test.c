@@ -363,6 +363,152 @@ static void one_missed_tick_is_made_up_for(void **state)
     assert_int_equal(one_sent(&o, MSG_PING), before + 1); /* at once, not at the next tick */
 }
 
+static void nack(uint32_t seq)
+{
+    struct buf b = { 0 };
+    msg_nack_encode(&b, &(struct msg_nack){ seq });
+    one_packet(&o, one_addr(3), buf_view(&b));
+    buf_deinit(&b);
+}
+
+static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_one(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *vsn; /* of the two others */
+        unsigned nacks, health;
+    } cases[] = { { "\1\4\2\0\0\0", 0, 2 }, { "\1\4\2\0\0\0", 2, 0 }, { "\1\4\2\0\0\0", 3, 0 }, { "\1\3\2\0\0\0", 1, 1 } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++, one_free(&o), one_new(&o)) {
+        one_alive(&o, "a", 2, 1);
+        const uint32_t seq = until_ping();
+        one_alive_full(&o, STR("b"), one_addr(3), 1, STR_EMPTY, str_of(cases[i].vsn, VSN_BYTES));
+        one_alive_full(&o, STR("c"), one_addr(4), 1, STR_EMPTY, str_of(cases[i].vsn, VSN_BYTES));
+        one_alive(&o, "suspect", 5, 1);
+        one_accuse(&o, MSG_SUSPECT, "suspect", "b", 1);
+        nack(seq); /* too early */
+        one_pass(&o, 500);
+        assert_int_equal(one_sent(&o, MSG_INDIRECT_PING), 2);
+        nack(seq + 1);
+        for (unsigned k = 0; k < cases[i].nacks; k++)
+            nack(seq);
+        one_pass(&o, 500);
+        one_expect_log(&o, LOG_INFO, "Suspect a has failed, no acks received");
+        assert_int_equal(gossip_health(o.g), cases[i].health);
+    }
+}
+
+static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    health_add(o.g, 3);
+    for (unsigned round = 0; round < 3; round++) {
+        one_forget(&o);
+        const uint32_t seq = until_ping();
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_PACKET_FAILED, .addr = one_addr(round == 1 ? 2 : 3) });
+        assert_int_equal(one_effects(&o, GOSSIP_DIAL), round == 1);
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_PACKET_FAILED, .addr = one_addr(round == 1 ? 2 : 3) });
+        ack(seq + 1);
+        assert_int_equal(o.out.count, 0);
+        ack(seq);
+        assert_int_equal(one_effects(&o, GOSSIP_ABORT), round == 1);
+        ack(seq);
+        assert_int_equal(gossip_health(o.g), round == 2 ? 1 : 2);
+    }
+    assert_int_equal(metric_vec_histogram(o.stats.pings_seconds, &(struct str){ "a", 1 })->buckets[0], 2);
+}
+
+static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    for (uint32_t wrong = 0; wrong < 2; wrong++) {
+        struct buf b = { 0 };
+        struct stream_reader r = { .accepted = true };
+        struct msg_ping ping;
+        const uint32_t seq = until_ping();
+        one_pass(&o, 500);
+        const uint64_t id = one_effect(&o, GOSSIP_DIAL)->stream;
+        one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+        buf_str(&r.raw, one_effect(&o, GOSSIP_WRITE)->bytes);
+        assert_true(stream_read(&r, &o.seal) == STREAM_DONE && msg_ping_decode(str_from(r.body, 1), &ping));
+        assert_true(ping.seq == seq && str_eq(ping.node, STR("a")) && str_eq(ping.source_node, STR("self")));
+        msg_ack_encode(&b, &(struct msg_ack){ .seq = seq + wrong });
+        one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+        one_forget(&o);
+        one_pass(&o, 500);
+        one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN, wrong ? "Suspect a has failed, no acks received"
+                                                              : "Was able to connect to a over TCP but UDP probes failed, network may be misconfigured");
+        stream_reader_deinit(&r);
+        buf_deinit(&b);
+    }
+}
+
+static void who_is_too_old_for_it_gets_no_tcp_ping(void **state)
+{
+    (void)state;
+    for (char max = 2; max <= 3; max++, one_free(&o), one_new(&o)) {
+        one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY, (struct str){ (char[]){ 1, max, 2, 0, 0, 0 }, VSN_BYTES });
+        (void)until_ping();
+        one_pass(&o, 500);
+        assert_int_equal(one_effects(&o, GOSSIP_DIAL), max == 3);
+    }
+}
+
+static void every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps(void **state)
+{
+    (void)state;
+    unsigned probes[5] = { 0 };
+    one_crowd(&o, 0, 5, false);
+    o.now.ms += 3300;
+    for (unsigned i = 0; i < 20; i++) {
+        one_forget(&o);
+        const uint32_t seq = until_ping();
+        assert_int_equal(o.now.ms, i ? 4000 + 1000 * i : 4301);
+        assert_int_equal(++probes[sent_ping().node.p[1] - '0'], 1 + i / 5);
+        ack(seq);
+    }
+}
+
+static void answers_carry_news_only_to_the_senders_host_or_a_member(void **state)
+{
+    (void)state;
+    static const struct {
+        unsigned host;
+        uint16_t port;
+        bool news;
+    } sources[] = { { 3, 1234, true }, { 2, 9094, true }, { 2, 1234, false }, { 9, 0, true } };
+    for (size_t i = 0; i < ARRAY_LEN(sources); i++) {
+        const struct gossip_addr source = one_addr(sources[i].host);
+        one_alive(&o, "a", 2, 1 + (uint32_t)i);
+        one_forget(&o);
+        ping_from(one_addr(3), (struct msg_ping){ .source_addr = { (const char *)source.ip, 4 }, .source_port = sources[i].port });
+        assert_true(one_sent(&o, MSG_ACK) == 1 && (one_sent(&o, MSG_ALIVE) > 0) == sources[i].news);
+    }
+    one_forget(&o);
+    ping_from(one_addr(3), (struct msg_ping){ .source_addr = STR("bad"), .source_port = 1 });
+    indirect_ping(1, true, 3, one_addr(8));
+    assert_true(o.sent_count == 1 && one_sent(&o, MSG_PING) == 1);
+    indirect_ping(2, true, 3, one_addr(2));
+    assert_true(one_sent(&o, MSG_ALIVE) > 0);
+}
+
+static void strangers_get_twenty_packets_at_once_and_twenty_a_second(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t after_ms;
+        size_t pings;
+    } bursts[] = { { 0, 20 }, { 49, 0 }, { 2, 1 }, { 100, 2 }, { 5000, 20 } };
+    for (size_t i = 0; i < ARRAY_LEN(bursts); i++) {
+        one_pass(&o, bursts[i].after_ms);
+        one_forget(&o);
+        for (unsigned k = 0; k < 25; k++)
+            indirect_ping(k, false, 3, one_addr(8));
+        assert_int_equal(one_sent(&o, MSG_PING), bursts[i].pings);
+    }
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -385,6 +531,13 @@ int main(void)
         T(relays_are_bounded),
         T(strangers_are_pinged_for_others_only_so_often),
         T(one_missed_tick_is_made_up_for),
+        T(health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_one),
+        T(an_answer_mends_the_health_unless_the_ping_could_not_be_sent),
+        T(only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once),
+        T(who_is_too_old_for_it_gets_no_tcp_ping),
+        T(every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps),
+        T(answers_carry_news_only_to_the_senders_host_or_a_member),
+        T(strangers_get_twenty_packets_at_once_and_twenty_a_second),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

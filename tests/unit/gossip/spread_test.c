@@ -452,6 +452,250 @@ static void sends_and_sizes_are_counted_by_transmission(void **state)
     assert_int_equal(counter_get(&o.stats.received_update), 1);
 }
 
+static void relay(struct str data)
+{
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = data });
+}
+
+static uint64_t by_key(struct metric_vec *v)
+{
+    return counter_get(metric_vec_counter(v, &(struct str){ "sil", 3 }));
+}
+
+static void settle(void)
+{
+    for (int i = 0; i < 100; i++, one_forget(&o))
+        one_pass(&o, 200);
+}
+
+/* What the next stream that was dialled carries. */
+static size_t next_part(uint64_t *id, struct str key)
+{
+    struct stream_reader r = { .accepted = true };
+    struct str got, data;
+    one_stream(&o, GOSSIP_STREAM_OPENED, *id, STR_EMPTY);
+    buf_str(&r.raw, one_effect(&o, GOSSIP_WRITE)->bytes);
+    while (stream_read(&r, &o.seal) == STREAM_BUSY)
+        continue;
+    assert_true(gossip_part_decode(r.tail, &got, &data) && str_eq(got, key));
+    stream_reader_deinit(&r);
+    one_stream(&o, GOSSIP_STREAM_EOF, *id, STR_EMPTY);
+    *id += 2;
+    return data.n;
+}
+
+static void what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_has_upstream_members(void **state)
+{
+    (void)state;
+    static const struct {
+        unsigned tocsin, upstream;
+        size_t at_once;
+    } meshes[] = { { 3, 0, 0 }, { 6, 1, 7 }, { 7, 1, 0 } };
+    for (size_t i = 0; i < ARRAY_LEN(meshes); i++, stop(NULL), start(NULL)) {
+        one_crowd(&o, 0, meshes[i].tocsin, true);
+        one_crowd(&o, 50, meshes[i].upstream, false);
+        settle();
+        one_pass(&o, 150);
+        relay(record('r', 692));
+        assert_int_equal(one_sent(&o, MSG_USER), meshes[i].at_once);
+        assert_true(gauge_get(&o.stats.messages_queued) == 1 && gossip_deadline(o.g).ms == o.now.ms + 50);
+        one_pass(&o, 50);
+        const size_t sent = meshes[i].at_once ? meshes[i].at_once + 2 : 3;
+        assert_true(one_sent(&o, MSG_USER) == sent && gauge_get(&o.stats.messages_queued) == 0);
+        assert_true(counter_get(&o.stats.sent_update) == sent && counter_get(&o.stats.sent_size_update) == 700 * sent);
+        relay(record('r', GOSSIP_RELAY_BYTES_MAX));
+        assert_int_equal(one_effects(&o, GOSSIP_DIAL), meshes[i].tocsin + meshes[i].upstream);
+    }
+}
+
+static void half_of_the_configured_peers_are_gossiped_to_and_say_how_often(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t peers, a_tick, in_all;
+    } cases[] = { { 7, 3, 6 }, { 8, 4, 8 }, { 100, 32, 100 } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct gossip_config config = one_config();
+        config.peers_configured = cases[i].peers;
+        one_free(&o);
+        one_new_with(&o, &config);
+        one_no_probes(&o);
+        one_crowd(&o, 0, 40, true);
+        settle();
+        const uint64_t before = counter_get(&o.stats.packets_sent);
+        relay(STR("x"));
+        one_pass(&o, 200);
+        assert_int_equal(o.packets_count, cases[i].a_tick);
+        one_pass(&o, 2000);
+        assert_int_equal(one_sent(&o, MSG_USER), cases[i].in_all);
+        broadcast(STR("sil"), STR("y"));
+        assert_int_equal(counter_get(&o.stats.packets_sent) - before, cases[i].in_all + GOSSIP_DIRECT_MEMBERS);
+    }
+}
+
+static void a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_seconds_ago(void **state)
+{
+    (void)state;
+    one_tocsin(&o, "t", 4);
+    one_accuse(&o, MSG_DEAD, "t", "x", 1);
+    one_tocsin(&o, "left", 5);
+    one_accuse(&o, MSG_DEAD, "left", "left", 1);
+    one_pass(&o, GOSSIP_TO_DEAD_MS - 1);
+    one_forget(&o);
+    for (int i = 0; i < 9; i++)
+        relay(record('r', 688)); /* two are a packet to the byte */
+    one_pass(&o, 1);
+    assert_true(o.packets_count == GOSSIP_TICK_PACKETS && sent_to(4, MSG_USER) == 2 * GOSSIP_TICK_PACKETS);
+    broadcast(STR("tocsin.x"), STR("y"));
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 5000) });
+    assert_int_equal(o.out.count, 0); /* but no stream */
+    one_pass(&o, 1000);
+    assert_int_equal(o.packets_count, GOSSIP_TICK_PACKETS + 1);
+}
+
+static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for_itself(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t records, bytes, packets, streams;
+    } cases[] = { { 2, 688, 1, 0 }, { 2, 689, 2, 0 }, { 127, 1, 1, 0 }, { 128, 1, 2, 0 }, { 8, 656, 4, 0 }, { 8, 657, 0, 1 } };
+    one_alive(&o, "a", 2, 1);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        settle();
+        broadcast(STR("nfl"), STR("leaves at once"));
+        one_forget(&o);
+        for (size_t k = 0; k < cases[i].records; k++)
+            broadcast(STR("sil"), record('r', cases[i].bytes));
+        if (cases[i].streams)
+            broadcast(STR("nfl"), STR("by packet"));
+        assert_int_equal(gossip_queued_count(o.g), 1 + cases[i].records + cases[i].streams);
+        assert_int_equal(gossip_deadline(o.g).ms, o.now.ms + GOSSIP_FLUSH_GAP_MS);
+        one_pass(&o, GOSSIP_FLUSH_GAP_MS);
+        assert_int_equal(o.packets_count, cases[i].packets + cases[i].streams);
+        assert_int_equal(one_effects(&o, GOSSIP_DIAL), cases[i].streams);
+        one_free(&o);
+        start(NULL);
+        one_alive(&o, "a", 2, 1);
+    }
+}
+
+static void bulk_is_cut_at_256_kib_but_not_before_a_rest_that_upstream_would_pass_on(void **state)
+{
+    (void)state;
+    uint64_t id = 1;
+    one_tocsin(&o, "t", 4);
+    for (size_t rest = GOSSIP_OVERSIZE_BYTES; rest <= GOSSIP_OVERSIZE_BYTES + 1; rest++) {
+        one_pass(&o, 1000);
+        broadcast(STR("nfl"), STR("leaves at once"));
+        broadcast(STR("sil"), record('r', GOSSIP_BULK_BYTES));
+        broadcast(STR("nfl"), record('n', 800));
+        broadcast(STR("sil"), record('r', rest));
+        one_pass(&o, GOSSIP_FLUSH_GAP_MS);
+        assert_int_equal(next_part(&id, STR("sil")), GOSSIP_BULK_BYTES + (rest == GOSSIP_OVERSIZE_BYTES ? rest : 0));
+        assert_true(rest == GOSSIP_OVERSIZE_BYTES || next_part(&id, STR("sil")) == rest);
+        assert_int_equal(next_part(&id, STR("nfl")), 800);
+    }
+    broadcast(STR("tocsin.x"), record('r', GOSSIP_BULK_BYTES - 18));
+    broadcast(STR("tocsin.y"), STR("by packet"));
+    broadcast(STR("tocsin.x"), record('r', 2000));
+    one_pass(&o, GOSSIP_FLUSH_GAP_MS);
+    assert_int_equal(next_part(&id, STR(BATCH_KEY)), GOSSIP_BULK_BYTES);
+    assert_int_equal(next_part(&id, STR(BATCH_KEY)), 2016);
+    assert_int_equal(o.g->streams.count + by_key(o.stats.oversized_sent), 3);
+}
+
+static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
+{
+    (void)state;
+    one_tocsin(&o, "t", 4);
+    for (size_t more = 0; more < 2; more++) {
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 1384 + more) });
+        assert_true(o.out.count == 1 && o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
+        broadcast(STR("tocsin.x"), record('x', 1382 + more));
+        assert_true(o.out.count == 1 && o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
+        one_pass(&o, GOSSIP_FLUSH_GAP_MS);
+    }
+    broadcast(STR_EMPTY, STR("x"));
+    broadcast(record('k', GOSSIP_NAME_BYTES_MAX + 1), STR("x"));
+    assert_int_equal(gossip_queued_count(o.g), 0);
+    broadcast(record('k', GOSSIP_NAME_BYTES_MAX), STR_EMPTY);
+    assert_int_equal(gossip_queued_count(o.g), 1);
+}
+
+static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word(void **state)
+{
+    (void)state;
+    static const struct {
+        bool opened;
+        enum gossip_event_kind kind;
+        const char *bytes;
+        bool sent;
+    } ends[] = { { true, GOSSIP_STREAM_CLOSED, "", true },  { true, GOSSIP_STREAM_CLOSED, "reset", false }, { false, GOSSIP_STREAM_CLOSED, "", false },
+                 { true, GOSSIP_STREAM_BYTES, "x", false }, { false, GOSSIP_STREAM_EOF, "", false } };
+    for (size_t i = 0; i < ARRAY_LEN(ends); i++, stop(NULL), start(NULL)) {
+        one_alive(&o, "a", 2, 1);
+        broadcast(STR("sil"), record('r', 800));
+        one_pass(&o, 9000);
+        if (ends[i].opened) {
+            one_stream(&o, GOSSIP_STREAM_OPENED, 1, STR_EMPTY);
+            one_pass(&o, 1000);
+        }
+        one_stream(&o, ends[i].kind, 1, str_c(ends[i].bytes));
+        assert_true(by_key(o.stats.oversized_sent) == ends[i].sent && by_key(o.stats.oversized_failed) == !ends[i].sent);
+        assert_int_equal(metric_vec_histogram(o.stats.oversize_seconds, &(struct str){ "sil", 3 })->buckets[10], ends[i].sent); /* 10 s */
+    }
+}
+
+static void two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_down(void **state)
+{
+    (void)state;
+    uint64_t id = 1;
+    one_tocsin(&o, "t", 4);
+    one_pass(&o, 2000);
+    for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + GOSSIP_OUTBOX_MAX + 1; i++) {
+        struct gossip_event ev = { .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 2000 + i) };
+        one_step(&o, &ev);
+        if (i != GOSSIP_OUTBOX_STREAMS - 2 && i != GOSSIP_OUTBOX_STREAMS - 1)
+            continue;
+        broadcast(STR("tocsin.y"), STR("leaves at once"));
+        broadcast(STR("tocsin.y"), STR("waits"));
+        assert_int_equal(gossip_deadline(o.g).ms - o.now.ms, i == GOSSIP_OUTBOX_STREAMS - 1 ? GOSSIP_FLUSH_SLOW_MS : GOSSIP_FLUSH_GAP_MS);
+        one_pass(&o, 500);
+    }
+    broadcast(STR("sil"), record('r', 800));
+    assert_true(counter_get(&o.stats.outbox_dropped) == 1 && by_key(o.stats.oversized_dropped) == 1);
+    for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + GOSSIP_OUTBOX_MAX; i++)
+        assert_int_equal(next_part(&id, STR("tocsin.x")), 2000 + i);
+    assert_int_equal(o.g->streams.count + o.g->blob_bytes, 0);
+}
+
+static void a_member_for_whom_no_stream_was_left_gets_the_next_that_ends(void **state)
+{
+    (void)state;
+    one_crowd(&o, 0, GOSSIP_DIALS_MAX + 1, false);
+    broadcast(STR("sil"), record('r', 800));
+    assert_int_equal(one_effects(&o, GOSSIP_DIAL), GOSSIP_DIALS_MAX);
+    one_stream(&o, GOSSIP_STREAM_CLOSED, 1, STR("reset"));
+    assert_int_equal(one_effects(&o, GOSSIP_DIAL), 1);
+}
+
+static void every_message_that_does_not_decode_is_counted(void **state)
+{
+    (void)state;
+    static const struct str bad[] = { STR_INIT(""),       STR_INIT("\0\xc1"), STR_INIT("\1\xc1"), STR_INIT("\2\xc1"),  STR_INIT("\3\xc1"),
+                                      STR_INIT("\4\xc1"), STR_INIT("\5\xc1"), STR_INIT("\6\x80"), STR_INIT("\x0b\xc1"), STR_INIT("\x08\x08\1"),
+                                      STR_INIT("\7\1"),   STR_INIT("\x0c\0\0\0\0\2\x80") };
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
+        one_packet(&o, one_addr(2), bad[i]);
+        assert_true(counter_get(&o.stats.packets_dropped_bad) == i + 1 && counter_get(&o.stats.packets_received) == i + 1 && o.out.count == 0);
+    }
+    for (const char *type = "\0\1\2\3\4\5\x0b", *end = type + 7; type < end; type++)
+        one_packet(&o, one_addr(2), (struct str){ (char[]){ *type, '\x80' }, 2 });
+    one_packet(&o, one_addr(2), STR("\x08\x18\1\x0a\1k"));
+    assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->key, STR("k")) && !one_effect(&o, GOSSIP_DELIVER)->full);
+    assert_int_equal(counter_get(&o.stats.packets_dropped_bad), ARRAY_LEN(bad));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -474,6 +718,16 @@ int main(void)
         T(a_label_and_encryption_take_their_room),
         T(the_queue_is_pruned_and_bounded),
         T(sends_and_sizes_are_counted_by_transmission),
+        T(what_is_passed_on_waits_for_the_beat_unless_the_mesh_is_small_and_has_upstream_members),
+        T(half_of_the_configured_peers_are_gossiped_to_and_say_how_often),
+        T(a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_seconds_ago),
+        T(a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for_itself),
+        T(bulk_is_cut_at_256_kib_but_not_before_a_rest_that_upstream_would_pass_on),
+        T(an_own_message_goes_by_packet_as_long_as_it_fits),
+        T(a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word),
+        T(two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_down),
+        T(a_member_for_whom_no_stream_was_left_gets_the_next_that_ends),
+        T(every_message_that_does_not_decode_is_counted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

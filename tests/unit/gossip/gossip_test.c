@@ -1,0 +1,93 @@
+/* A mesh's configuration, its start, and the list of its effects. */
+#include "unit/gossip/one_node.h"
+
+static struct one o;
+
+static void a_configuration_is_taken_up_to_its_bounds(void **state)
+{
+    (void)state;
+    static const char *const texts[] = { "node name must be 1 to 255 bytes of UTF-8", "node meta data is longer than 512 bytes", "label is longer than 255 bytes",
+                                         "no advertise address", "intervals and timeouts of the cluster must be positive" };
+    static const size_t says[] = { 0, 0, 0, 1, 2, 3, 4, 4, 4, 4 };
+    static const char zeros[513];
+    struct gossip_config most = one_config(), v[ARRAY_LEN(says)];
+    struct gossip_stats stats = { 0 };
+    struct err err;
+    most.name = most.label = str_of(zeros, 255);
+    most.meta = str_of(zeros, 512);
+    most.advertise.ip_bytes = 16;
+    most.gossip_interval_ms = most.probe_interval_ms = most.probe_timeout_ms = most.tcp_timeout_ms = 1;
+    struct gossip *g = gossip_new(&most, &stats, &err);
+    assert_true(g && gauge_get(&stats.enabled) == 1);
+    gossip_free(g);
+    for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        v[i] = most;
+    v[0].name.n = 0;
+    v[1].name.n++;
+    v[2].name = STR("\xff");
+    v[3].meta.n++;
+    v[4].label.n++;
+    v[5].advertise.ip_bytes = 0;
+    v[6].gossip_interval_ms = v[7].probe_interval_ms = v[8].probe_timeout_ms = v[9].tcp_timeout_ms = 0;
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        assert_null(gossip_new(&v[i], &stats, &err));
+        assert_string_equal(err.text, texts[says[i]]);
+    }
+}
+
+static void nothing_is_taken_before_the_start_and_effects_stay_until_the_reset(void **state)
+{
+    (void)state;
+    struct gossip_config config = one_config();
+    struct gossip_stats stats = { 0 };
+    struct gossip_out out = { 0 };
+    struct err err;
+    static char packet[5000] = "\x08\x0a\1k\x12\x81\x27";
+    const struct gossip_event heard = { .kind = GOSSIP_PACKET, .bytes = { packet, sizeof packet } };
+    struct gossip *g = gossip_new(&config, &stats, &err);
+    gossip_step(g, (mono_ms){ 1 }, &heard, &out);
+    assert_true(out.count == 0 && gossip_deadline(g).ms == MONO_NEVER.ms);
+    for (int i = 0; i < 2; i++)
+        gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
+    for (int i = 0; i < 20; i++)
+        gossip_step(g, (mono_ms){ 1 }, &heard, &out);
+    assert_true(out.count == 21 && str_eq(out.effects[0].name, STR("self")) && str_eq(out.effects[0].bytes, STR(GOSSIP_META)));
+    assert_true(str_eq(out.effects[1].key, STR("k")) && out.effects[1].bytes.n == sizeof packet - 7 && out.effects[1].name.p[0] == 0);
+    gossip_free(g);
+    gossip_out_deinit(&out);
+}
+
+static void an_event_logs_sixteen_lines_of_511_bytes_at_most(void **state)
+{
+    (void)state;
+    struct buf alive = { 0 }, packet = { 0 };
+    struct packet_parts parts = { 0 };
+    one_new(&o);
+    assert_true(gauge_get(metric_vec_gauge(o.stats.peer_info, &(struct str){ "self", 4 })) == 1);
+    msg_alive_encode(&alive, &(struct msg_alive){ .node = STR("self"), .addr = STR("\1\2\3\4"), .incarnation = 1, .vsn = { (const char *)vsn_own, VSN_BYTES } });
+    for (int i = 0; i <= GOSSIP_LOGS_MAX; i++)
+        packet_parts_add(&parts, -1, buf_view(&alive));
+    for (int i = 0; i < 2; i++) {
+        one_packet(&o, one_addr(2), packet_parts_join(&parts, &packet));
+        assert_int_equal(one_effects(&o, GOSSIP_LOG), GOSSIP_LOGS_MAX);
+    }
+    one_alive(&o, "a", 2, 1);
+    one_command(&o, GOSSIP_COMPARE, STR_EMPTY, STR_EMPTY);
+    buf_fill(&alive, 'x', 600);
+    one_stream(&o, GOSSIP_STREAM_CLOSED, 1, str_from(buf_view(&alive), 100));
+    assert_int_equal(one_effect(&o, GOSSIP_LOG)->bytes.n, 511);
+    packet_parts_deinit(&parts);
+    buf_deinit(&alive);
+    buf_deinit(&packet);
+    one_free(&o);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_configuration_is_taken_up_to_its_bounds),
+        cmocka_unit_test(nothing_is_taken_before_the_start_and_effects_stay_until_the_reset),
+        cmocka_unit_test(an_event_logs_sixteen_lines_of_511_bytes_at_most),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,267 @@
+/* What is around the messages: streams as they arrive, frames of the TLS transport, keys, and the parts of a state. */
+#include "unit/gossip/one_node.h"
+
+#include "crypto/aead.h"
+
+#include "gossip/tls_frame_int.h"
+
+static void nonce_of_sevens(void *arg, uint8_t nonce[12])
+{
+    (void)arg;
+    memset(nonce, 7, 12);
+}
+
+static struct seal seal_of(const char *label, const char *key)
+{
+    struct err err;
+    struct str k = str_c(key);
+    return (struct seal){ str_c(label), k.n ? gossip_keyring_of(&k, 1, &err) : NULL, nonce_of_sevens, NULL };
+}
+
+/* The bytes arrive one by one; nothing but the last may decide. */
+static enum stream_result trickle(struct stream_reader *r, const struct seal *s, struct str bytes)
+{
+    for (size_t i = 0; i < bytes.n; i++) {
+        assert_int_equal(stream_read(r, s), STREAM_MORE);
+        buf_byte(&r->raw, bytes.p[i]);
+    }
+    return stream_read(r, s);
+}
+
+static void expect_refused(const struct seal *s, struct str bytes, enum stream_result result, const char *why)
+{
+    struct stream_reader r = { .accepted = true };
+    assert_int_equal(trickle(&r, s, bytes), result);
+    assert_string_equal(r.why, why);
+    stream_reader_deinit(&r);
+}
+
+static void a_stream_is_whole_with_its_last_byte_in_any_wrapping(void **state)
+{
+    (void)state;
+    struct buf plain = { 0 }, nodes = { 0 }, wire = { 0 };
+    struct packet_scratch scratch = { 0 };
+    buf_str(&nodes, STR("\x81\xa4Name\xa1x\x81\xa4Name\xa2yz"));
+    buf_str(&plain, STR("\x06\x82\xa5Nodes\x02\xacUserStateLen\x05"));
+    buf_str(&plain, buf_view(&nodes));
+    buf_c(&plain, "state");
+    for (unsigned i = 0; i < 16; i++) {
+        struct seal s = seal_of(i & 1 ? "mesh" : "", i & 2 ? "0123456789abcdef" : "");
+        struct stream_reader r = { .accepted = i & 4 };
+        buf_reset(&wire);
+        if (i & 8 || s.keyring) {
+            stream_seal(&s, &scratch, &wire, buf_view(&plain), r.accepted);
+        } else { /* not compressed */
+            buf_c(&wire, s.label.n && r.accepted ? "\xf4\x04mesh" : "");
+            buf_str(&wire, buf_view(&plain));
+        }
+        assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_DONE);
+        assert_true(str_eq(r.body, buf_view(&plain)) && str_eq(r.nodes, buf_view(&nodes)) && str_eq(r.tail, STR("state")));
+        assert_int_equal(seal_overhead(&s), (i & 1 ? 6 : 0) + (i & 2 ? 29 : 0));
+        stream_reader_deinit(&r);
+        gossip_keyring_free(s.keyring);
+    }
+    packet_scratch_deinit(&scratch);
+    buf_deinit(&plain);
+    buf_deinit(&nodes);
+    buf_deinit(&wire);
+}
+
+static void each_kind_of_stream_ends_where_it_says(void **state)
+{
+    (void)state;
+    static const struct str bodies[] = {
+        STR_INIT("\x08\x81\xaaUserMsgLen\x03one"), STR_INIT("\x08\x81\xaaUserMsgLen\x00"),
+        STR_INIT("\x06\x82\xa5Nodes\x00\xacUserStateLen\x00"), STR_INIT("\x00\x81\xa5SeqNo\x01"),
+        STR_INIT("\x02\x81\xa5SeqNo\x01"), STR_INIT("\x0d\x81\xa5" "Error\xa2no"),
+    };
+    const struct seal s = seal_of("", "");
+    for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
+        struct stream_reader r = { .accepted = true };
+        assert_int_equal(trickle(&r, &s, bodies[i]), STREAM_DONE);
+        assert_true(str_eq(r.body, bodies[i]));
+        assert_true(i > 0 || str_eq(r.tail, STR("one")));
+        stream_reader_deinit(&r);
+    }
+}
+
+static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
+{
+    (void)state;
+    const struct seal open = seal_of("", ""), labelled = seal_of("ab", ""), secret = seal_of("", "0123456789abcdef");
+    expect_refused(&open, STR("\xf4\x00"), STREAM_LABEL, "empty label");
+    expect_refused(&open, STR("\xf4\x01x"), STREAM_LABEL, "label mismatch");
+    expect_refused(&labelled, STR("\xf4\x02xy"), STREAM_LABEL, "label mismatch");
+    expect_refused(&labelled, STR("\x06"), STREAM_LABEL, "label mismatch");
+    expect_refused(&open, STR("\x0a"), STREAM_OUTER, "Remote state is encrypted and encryption is not configured");
+    expect_refused(&secret, STR("\x06"), STREAM_OUTER, "Encryption is configured but remote state is not encrypted");
+    expect_refused(&secret, STR("\x0a\x02\x80\x00\x01"), STREAM_OUTER, "Remote node state is larger than limit");
+    expect_refused(&secret, STR("\x0a\0\0\0\x02xx"), STREAM_OUTER, "No installed keys could decrypt the message");
+    expect_refused(&open, STR("\x09\xc1"), STREAM_OUTER, "msgpack decode error");
+    expect_refused(&open, STR("\x09\x81\xa4" "Algo\x07"), STREAM_OUTER, "Cannot decompress unknown algorithm 7");
+    expect_refused(&open, STR("\x09\x81\xa3" "Buf\xa2\xff\xff"), STREAM_OUTER, "lzw: invalid code");
+    expect_refused(&open, STR("\x09\x81\xa3" "Buf\xa2\x01\x01"), STREAM_BAD, "empty message");
+    expect_refused(&open, STR("\x09\x81\xa3" "Buf\xa3\x06\x02\x02"), STREAM_BAD, "message is cut");
+    expect_refused(&open, STR("\x63"), STREAM_BAD, "unknown message type");
+    expect_refused(&open, STR("\x06\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_refused(&open, STR("\x06\x81\xa5Nodes\x01\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_refused(&open, STR("\x08\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_refused(&open, STR("\x0d\xc1"), STREAM_BAD, "msgpack decode error");
+    expect_refused(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD, "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD, "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD, "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD, "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD, "user message of a size that cannot be");
+    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD, "user message of a size that cannot be");
+    gossip_keyring_free(secret.keyring);
+}
+
+static void a_stream_may_announce_as_much_as_is_taken(void **state)
+{
+    (void)state;
+    static const struct str heads[] = {
+        STR_INIT("\x0a\x02\x80\x00\x00"),
+        STR_INIT("\x06\x81\xa5Nodes\xcd\x40\x00"),
+        STR_INIT("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x00"),
+        STR_INIT("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x00"),
+    };
+    for (size_t i = 0; i < ARRAY_LEN(heads); i++) {
+        const struct seal s = seal_of("", i ? "" : "0123456789abcdef");
+        struct stream_reader r = { .accepted = true };
+        assert_int_equal(trickle(&r, &s, heads[i]), STREAM_MORE);
+        stream_reader_deinit(&r);
+        gossip_keyring_free(s.keyring);
+    }
+}
+
+static void a_ping_that_is_none_after_four_kib_is_refused(void **state)
+{
+    (void)state;
+    const struct seal s = seal_of("", "");
+    struct stream_reader r = { .accepted = true };
+    buf_byte(&r.raw, MSG_PING);
+    buf_fill(&r.raw, '\xc1', 4095);
+    assert_int_equal(trickle(&r, &s, STR("x")), STREAM_BAD);
+    stream_reader_deinit(&r);
+}
+
+static void a_frame_is_read_when_all_of_it_is_there_and_no_further(void **state)
+{
+    (void)state;
+    const struct str stream = STR("\x08\0\0\0\x0a\x06v0.1.0"), packet = STR("\x12\0\0\0\x0a\x06v0.1.0\x10\x01\x1a\x01x\x22\x03msg");
+    struct buf b = { 0 };
+    struct tls_frame f;
+    const char *why;
+    size_t used;
+    tls_frame_write_packet(&b, STR("x"), STR("msg"));
+    tls_frame_write_stream(&b);
+    tls_frame_write_packet(&b, STR("x"), STR("msg"));
+    assert_true(str_starts(buf_view(&b), packet) && str_starts(str_from(buf_view(&b), packet.n), stream));
+    assert_true(str_eq(str_from(buf_view(&b), packet.n + stream.n), packet));
+    for (size_t n = 0; n <= b.n; n++) {
+        assert_int_equal(tls_frame_read(str_of(b.p, n), &f, &used, &why), n < packet.n ? TLS_FRAME_MORE : TLS_FRAME_PACKET);
+        assert_true(n < packet.n || (used == packet.n && str_eq(f.from, STR("x")) && str_eq(f.msg, STR("msg"))));
+    }
+    assert_int_equal(tls_frame_read(str_from(buf_view(&b), packet.n), &f, &used, &why), TLS_FRAME_STREAM);
+    assert_true(used == stream.n && f.from.n == 0 && f.msg.n == 0);
+    assert_int_equal(tls_frame_read(STR("\x0a\0\0\0\x28\x01\x0a\x06v0.1.0"), &f, &used, &why), TLS_FRAME_STREAM);
+    assert_int_equal(tls_frame_read(STR("\0\x01\x01\0"), &f, &used, &why), TLS_FRAME_MORE);
+    buf_deinit(&b);
+}
+
+static void a_frame_that_is_not_ours_ends_the_connection(void **state)
+{
+    (void)state;
+    static const struct {
+        struct str bytes;
+        const char *why;
+    } cases[] = {
+        { STR_INIT("\x01\x01\x01\0"), "frame is too long" },
+        { STR_INIT("\0\0\0\0"), "frame of another version" },
+        { STR_INIT("\x08\0\0\0\x0a\x06v0.2.0"), "frame of another version" },
+        { STR_INIT("\x0a\0\0\0\x0a\x06v0.1.0\x10\x02"), "frame of an unknown kind" },
+        { STR_INIT("\x0a\0\0\0\x0a\x06v0.1.0\x12\x00"), "frame does not decode" },
+        { STR_INIT("\x0a\0\0\0\x0a\x06v0.1.0\x20\x00"), "frame does not decode" },
+        { STR_INIT("\x0a\0\0\0\x0a\x06v0.1.0\x22\x01"), "frame does not decode" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct tls_frame f;
+        const char *why = "";
+        size_t used;
+        assert_int_equal(tls_frame_read(cases[i].bytes, &f, &used, &why), TLS_FRAME_BAD);
+        assert_string_equal(why, cases[i].why);
+    }
+}
+
+static void an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_order(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *own, *theirs;
+        bool same;
+    } cases[] = {
+        { "\x01x\x02yz", "\x02yz\x01x", true }, { "\x01x\x02yz", "\x01x", false }, { "\x01x", "\x01y", false },
+        { "\x01x\x09", "\x01x", false },        { "\x01x", "\x01x\x09", false },   { "\x01x", "", false },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf own = { 0 }, theirs = { 0 }, want = { 0 }, got = { 0 };
+        gossip_full_state_add(&own, STR("sil"), str_c(cases[i].own));
+        gossip_full_state_add(&own, STR("new"), STR("\x01n"));
+        gossip_full_state_add(&theirs, STR("nfl"), STR("\x01n"));
+        gossip_full_state_add(&theirs, STR("sil"), str_c(cases[i].theirs));
+        gossip_full_state_add(&want, STR("sil"), str_c(cases[i].same ? "" : cases[i].own));
+        gossip_full_state_add(&want, STR("new"), STR("\x01n"));
+        full_state_answer(&got, buf_view(&own), buf_view(&theirs), 7);
+        assert_true(str_eq(buf_view(&got), buf_view(&want)));
+        /* What cannot be taken apart goes as it is. */
+        buf_c(&own, i % 2 ? "\x08\x01" : "\x0a\x7f");
+        full_state_answer(&got, buf_view(&own), buf_view(&theirs), 7);
+        assert_true(str_eq(str_from(buf_view(&got), want.n), buf_view(&own)));
+        buf_deinit(&own);
+        buf_deinit(&theirs);
+        buf_deinit(&want);
+        buf_deinit(&got);
+    }
+}
+
+static void a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes(void **state)
+{
+    (void)state;
+    char bytes[100];
+    struct str keys[65];
+    struct err err;
+    for (size_t i = 0; i < sizeof bytes; i++)
+        bytes[i] = (char)i;
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+        keys[i] = str_of(bytes + i, 16 + 8 * (i % 3));
+    struct gossip_keyring *k = gossip_keyring_of(keys, 64, &err);
+    assert_int_equal(gossip_keyring_count(k), 64);
+    gossip_keyring_free(k);
+    assert_null(gossip_keyring_of(keys, 65, &err));
+    assert_string_equal(err.text, "too many keys");
+    assert_null(gossip_keyring_of(keys, 0, &err));
+    assert_string_equal(err.text, "no keys");
+    keys[2] = keys[0];
+    assert_null(gossip_keyring_of(keys, 3, &err));
+    assert_string_equal(err.text, "key 3 is there twice");
+    keys[1].n = 17;
+    assert_null(gossip_keyring_of(keys, 3, &err));
+    assert_string_equal(err.text, "key 2: key size must be 16, 24 or 32 bytes");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_stream_is_whole_with_its_last_byte_in_any_wrapping),
+        cmocka_unit_test(each_kind_of_stream_ends_where_it_says),
+        cmocka_unit_test(a_stream_is_refused_with_the_first_byte_that_shows_why),
+        cmocka_unit_test(a_stream_may_announce_as_much_as_is_taken),
+        cmocka_unit_test(a_ping_that_is_none_after_four_kib_is_refused),
+        cmocka_unit_test(a_frame_is_read_when_all_of_it_is_there_and_no_further),
+        cmocka_unit_test(a_frame_that_is_not_ours_ends_the_connection),
+        cmocka_unit_test(an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_order),
+        cmocka_unit_test(a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes),
+    };
+    crypto_init();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
