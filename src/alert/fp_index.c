@@ -57,7 +57,7 @@ void fp_index_remove(struct fp_index *x, fingerprint fp, uint32_t slot)
     struct fp_shard *s = &x->shards[shard_of(fp)];
     size_t mask = s->capacity - 1, hole = tag_of(fp) & mask;
     while (s->places[hole].slot != slot + 1) {
-        ASSERT(s->places[hole].slot);
+        ASSERT(s->places[hole].slot); /* X1 */
         hole = (hole + 1) & mask;
     }
     for (size_t i = (hole + 1) & mask; s->places[i].slot; i = (i + 1) & mask) {

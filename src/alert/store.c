@@ -168,13 +168,14 @@ static void slot_set_held(struct alert_store *st, struct alert_slot *s, bool hel
 {
     if (s->held == held)
         return;
+    ASSERT(s->listed); /* S3 */
     s->held = held;
     st->held_count = held ? st->held_count + 1 : st->held_count - 1;
 }
 
 static void slot_unlist(struct alert_store *st, struct alert_slot *s)
 {
-    ASSERT(s->listed);
+    ASSERT(s->listed && st->count > 0); /* S1 */
     slot_set_held(st, s, false);
     mem_free(s->voices);
     s->voices = NULL;
@@ -336,6 +337,7 @@ static enum alert_change put_new(struct alert_store *st, struct wire_time now, c
         *out = NULL;
         return ALERT_REFUSED;
     }
+    ASSERT(!s || s->refs > 0); /* S2 */
     if (!s)
         s = slot_new(st, fp);
     slot_set_value(st, s, spec);

@@ -163,7 +163,8 @@ static struct group *group_new(struct dispatch *d, const struct route *r, finger
     MEM_RESERVE(d->groups, d->groups_capacity, d->groups_count + 1);
     g->at = d->groups_count;
     d->groups[d->groups_count++] = g;
-    map64_put(&d->by_route[r->index], fp, g);
+    const struct group *twin = map64_put(&d->by_route[r->index], fp, g);
+    ASSERT(!twin); /* G1 */
     mono_ms tick;
     if (!take_restored(d, g, first, &tick))
         tick = first_tick(d, r, first);
@@ -197,11 +198,12 @@ static void group_free(struct group *g)
 /* A group without members, of this generation. */
 static void group_end(struct dispatch *d, struct group *g)
 {
-    ASSERT(g->members.count == 0);
+    ASSERT(g->members.count == 0); /* G4 */
     tell_timer(d, g, true);
     timer_disarm(&d->timers, &g->timer);
     unqueue(d, g);
-    map64_remove(&d->by_route[g->route->index], g->fp);
+    const struct group *listed = map64_remove(&d->by_route[g->route->index], g->fp);
+    ASSERT(listed == g && d->groups[g->at] == g); /* G1 */
     struct group *last = d->groups[--d->groups_count];
     d->groups[g->at] = last;
     last->at = g->at;
@@ -276,7 +278,7 @@ static void leave(struct dispatch *d, struct group *g, struct alert_slot *s)
         groups[i] = NULL;
         m->groups--;
         bool was_in = group_members_remove(&g->members, s);
-        ASSERT(was_in);
+        ASSERT(was_in); /* G2 */
         d->version++;
         const struct event_group told = told_as(g);
         events_alert_resolved(d->options.events, d->wall, &told, s->value, s->ends_at);
@@ -323,7 +325,7 @@ mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fin
 
 void dispatch_group_start_flush(struct dispatch *d, struct group *g)
 {
-    ASSERT(g->due && !g->flush && !g->queued);
+    ASSERT(g->due && !g->flush && !g->queued); /* G3 */
     const struct route *r = g->route;
     g->due = false;
     g->flushed = true;

@@ -81,6 +81,7 @@ void group_members_add(struct members *m, struct alert_slot *s)
         at = find_run(m, s);
     }
     struct member_run *r = &m->runs[at];
+    ASSERT(r->n < RUN_MAX); /* M2 */
     if (r->n == r->capacity) {
         r->capacity = r->capacity ? r->capacity * 2 : 1;
         r->v = mem_realloc_array(r->v, r->capacity, sizeof *r->v);

@@ -226,6 +226,7 @@ static void release_config(struct view_cache *c)
 
 static void make(struct dispatch *d, struct view_cache *c, struct wire_time now, bool groups)
 {
+    ASSERT(atomic_load_explicit(&c->view.refs, memory_order_relaxed) == 1); /* V3 */
     release_groups(c);
     release_config(c);
     arena_reset(&c->view.arena);

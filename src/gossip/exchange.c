@@ -34,6 +34,7 @@ static struct stream *stream_new(struct gossip *g, uint64_t id, enum stream_role
     s->phase = role == STREAM_ACCEPTED ? STREAM_READING : STREAM_DIALLING;
     if (role == STREAM_ACCEPTED)
         g->streams_accepted++;
+    ASSERT(g->streams_accepted <= GOSSIP_STREAMS_MAX); /* E3 */
     if (role == STREAM_USER)
         g->user_streams++;
     map64_put(&g->streams, id, s);

@@ -291,6 +291,7 @@ static void failed_add(struct peer *p, struct gossip_addr addr)
         failed_remove_at(p, 0); /* L5 */
     MEM_RESERVE(p->failed, p->failed_capacity, p->failed_count + 1);
     p->failed[p->failed_count++] = (struct failed_peer){ addr, p->now };
+    ASSERT(p->failed_count <= FAILED_MAX); /* L5 */
     gauge_set(&p->stats->failed_peers, (double)p->failed_count);
 }
 
@@ -299,6 +300,8 @@ static void changed(struct peer *p)
     bool there;
     size_t at = member_place(p, p->name, &there);
     p->position = there ? at : 0; /* L1 */
+    for (size_t i = 1; i < p->members_count; i++)
+        ASSERT_SLOW(str_cmp(p->members[i - 1]->name, p->members[i]->name) < 0); /* L1 */
     gauge_set(&p->stats->position, (double)p->position);
     add(p, PEER_CHANGED);
 }

@@ -180,6 +180,7 @@ static struct block *room_for(struct history *h, size_t n)
         return last;
     if (h->count == h->blocks_max)
         drop_oldest(h);
+    ASSERT(h->count < h->blocks_max); /* B2 */
     MEM_RESERVE(h->blocks, h->capacity, h->count + 1);
     last = h->blocks[h->count++] = MEM_NEW(struct block);
     atomic_init(&last->refs, 1);

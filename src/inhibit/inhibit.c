@@ -90,10 +90,10 @@ static struct spot *spot_get(struct compiled *c, struct labels ls)
 
 static void spot_release(struct spot *spot)
 {
-    ASSERT(spot->refs > 0);
+    ASSERT(spot->refs > 0); /* I3 */
     if (--spot->refs)
         return;
-    ASSERT(!spot->source);
+    ASSERT(!spot->source); /* I2 */
     map64_remove(spot->home, spot->key);
     mem_free(spot);
 }
@@ -151,7 +151,7 @@ static struct memo *memo_of(struct inhibitor *in, struct alert_slot *s)
         return NULL;
     if (word && !memo_is_word(word)) {
         struct memo *m = word;
-        ASSERT(m->slot == s);
+        ASSERT(m->slot == s); /* I4 */
         if (LIKELY(m->owner == in))
             return m;
         memo_forget(m); /* of an inhibitor that is being retired */
@@ -173,7 +173,7 @@ static void slot_ended(void *arg, struct alert_slot *s)
 /* The alert stops being one of the rule's cached sources. May end the slot, and the memo with it. */
 static void place_uncache(struct inhibitor *in, struct memo *m, struct place *p)
 {
-    ASSERT(p->cached);
+    ASSERT(p->cached && m->slot->refs > 0); /* I1 */
     p->cached = false;
     p->spot->source = NULL;
     in->sources--;
@@ -261,6 +261,7 @@ static void spot_offer(struct spot *spot, const struct place *p, struct alert_sl
         return;
     if (spot->source && wire_time_cmp(spot->source->ends_at, s->ends_at) > 0)
         return; /* the one that is named lasts longer */
+    ASSERT(p->cached); /* I2 */
     spot->source = s;
     spot->source_is_target = p->target;
 }

@@ -339,6 +339,7 @@ bool journal_take(struct journal *j, struct journal_batch *batch)
     if (j->under_way || j->pending_count == 0)
         return false;
     struct pending p = j->pending[0];
+    ASSERT(j->pending_count == 1 || p.segment < j->pending[1].segment); /* J2 */
     pending_drop_first(j);
     *batch = (struct journal_batch){ .j = j, .segment = p.segment, .last = p.last, .noted_bytes = p.noted.n };
     atomic_init(&batch->fate, FATE_OPEN);
@@ -518,6 +519,7 @@ static bool write_bytes(struct journal *j, struct journal_batch *batch, bool syn
             ASSERT(j->torn || j->unsynced || j->dir_unsynced);
         return false;
     }
+    ASSERT(!sync || (!j->unsynced && !j->dir_unsynced)); /* J4 */
     j->torn = false;
     j->good_bytes += batch->bytes.n;
     return true;

@@ -56,6 +56,7 @@ static size_t answer_written(struct keeper *k, struct keeper_now now, uint64_t l
         if (ask->what == KEEPER_PUT_ALERTS) {
             keeper_answer(k, ask, true);
         } else {
+            ASSERT(!k->unsynced); /* D1 */
             keeper_carry_out(k, ask);
             changed = true;
         }
@@ -106,7 +107,7 @@ void keeper_note(struct keeper *k, enum journal_type type, struct str record)
 
 void keeper_post(struct keeper *k, struct keeper_now now, enum keeper_job_kind kind)
 {
-    ASSERT(!k->job_out[kind]);
+    ASSERT(!k->job_out[kind]); /* D2 */
     k->job_out[kind] = true;
     k->job_since[kind] = now.mono;
     k->jobs[kind].kind = kind;

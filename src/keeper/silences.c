@@ -62,6 +62,7 @@ void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask
 void keeper_carry_out(struct keeper *k, struct keeper_ask *ask)
 {
     struct str id = named(ask);
+    ASSERT(!id.n || map_get(&k->busy, id) == ask); /* C1 */
     if (id.n)
         map_remove(&k->busy, id);
     silence_store_apply(k->silences, &ask->changes);

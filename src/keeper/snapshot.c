@@ -15,6 +15,7 @@ void keeper_maintain(struct keeper *k)
 {
     if (k->phase != SNAP_IDLE)
         return;
+    ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
     k->fold_again = false;
     k->phase = SNAP_GC_SILENCES;
     k->cursor = 0;

@@ -39,7 +39,8 @@ static void unlink_claim(struct claims *c, struct claim *k)
 
 static void drop(struct claims *c, struct claim *k)
 {
-    map64_remove(&c->by_key, k->key);
+    const struct claim *listed = map64_remove(&c->by_key, k->key);
+    ASSERT(listed == k); /* C1 */
     unlink_claim(c, k);
     mem_free(k);
 }

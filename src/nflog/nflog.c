@@ -384,8 +384,10 @@ static void put(struct nflog *l, struct str key, struct str record, struct wire_
     p->timestamp = timestamp;
     p->expires_at = expires_at;
     struct place *before = map_put(&l->by_key, p->key, p);
+    ASSERT(!before || l->places[before->at] == before); /* N1 */
     p->at = before ? before->at : take_place(l);
     l->places[p->at] = p;
+    ASSERT(l->by_key.count + l->free_count == l->places_count); /* N2 */
     map64_put(&l->by_claim, claim_key(p->key), p);
     mem_free(before);
 }

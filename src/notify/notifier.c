@@ -260,7 +260,7 @@ void notify_flush_error(struct notify_flush *f, const char *fmt, ...)
 static void flush_over(struct notify_flush *f, bool ok)
 {
     struct notifier *nt = f->nt;
-    ASSERT(!f->over);
+    ASSERT(!f->over); /* E2 */
     f->over = true;
     f->ok = ok;
     timer_disarm(&nt->flush_timers, &f->timer);
@@ -784,6 +784,7 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, co
     struct run *r = map64_remove(&nt->by_attempt, res->attempt);
     if (!r)
         return;
+    ASSERT(r->attempt == res->attempt); /* E3 */
     size_t budget = SIZE_MAX;
     struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
     uint64_t claim = r->claim;

@@ -511,6 +511,7 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
         r->stage = notify_stage_wait();
         return STAGE_MORE;
     }
+    ASSERT(!r->attempt && !f->abandoned); /* E3, E4 */
     notify_turn_begin(c, r);
     r->attempt = ++nt->last_attempt;
     r->attempts++;

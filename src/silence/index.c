@@ -98,6 +98,7 @@ void silence_index_add(struct index *x, struct entry *e)
 {
     if (e->indexed || e->value->inert)
         return;
+    ASSERT(e->spots_count == 0); /* X1 */
     e->indexed = true;
     for (size_t set = 0; set < e->value->sets_count; set++) {
         const struct matcher *m = best_matcher(x, &e->value->sets[set]);
@@ -113,6 +114,7 @@ void silence_index_remove(struct index *x, struct entry *e)
 {
     for (size_t i = 0; i < e->spots_count; i++) {
         struct index_list *l = e->spots[i].list;
+        ASSERT(l->v[e->spots[i].at].entry == e); /* X4 */
         list_remove(l, e->spots[i].at);
         if (l->n == 0 && l != &x->rest) {
             map64_remove(&x->lists, l->key);

@@ -81,7 +81,8 @@ static void entry_kill(struct silence_store *st, struct entry *e)
 {
     ASSERT(!e->dead);
     silence_index_remove(&st->index, e);
-    map_remove(&st->by_id, e->value->id);
+    const struct entry *live = map_remove(&st->by_id, e->value->id);
+    ASSERT(live == e && st->places[e->at] == e); /* S1 */
     give_place(st, e->at);
     st->uncompiled_count -= e->value->uncompiled;
     e->dead = true;
@@ -150,7 +151,8 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
     bool was_indexed = e->indexed;
     e->value = value;
     e->expires_at = expires_at;
-    map_put(&st->by_id, value->id, e);
+    const struct entry *twin = map_put(&st->by_id, value->id, e);
+    ASSERT(!twin); /* S1 */
     silence_index_add(&st->index, e);
     if (!was_indexed || lasts_longer) /* an alert that was asked while it was expired does not remember it */
         fresh_add(st, e);
