@@ -285,8 +285,11 @@ static void write_record(struct buf *out, const struct nflog_entry *e)
     if (e->group_key.n)
         pb_write_str(out, 1, e->group_key);
     size_t receiver = pb_begin(out, 2);
-    if (e->receiver.name.n)
-        pb_write_str(out, 1, e->receiver.name);
+    if (e->receiver.name.n) { /* YAML's !!binary makes any bytes a name; no reader takes a string that is not UTF-8 */
+        size_t name = pb_begin(out, 1);
+        utf8_append_valid(out, e->receiver.name);
+        pb_end(out, name);
+    }
     if (e->receiver.integration.n)
         pb_write_str(out, 2, e->receiver.integration);
     if (e->receiver.idx)
@@ -305,7 +308,7 @@ void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_r
 {
     buf_str(out, group_key);
     buf_byte(out, ':');
-    buf_str(out, r->name);
+    utf8_append_valid(out, r->name); /* as in the record */
     buf_byte(out, '/');
     buf_str(out, r->integration);
     buf_byte(out, '/');

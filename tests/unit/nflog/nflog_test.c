@@ -407,6 +407,28 @@ static void entries_keep_their_places_and_walks_their_slices(void **state)
     end(&w);
 }
 
+static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers(void **state)
+{
+    (void)state;
+    struct nflog *l = nflog_new(RETENTION_MS), *peer = nflog_new(RETENTION_MS);
+    struct nflog_entry e = entry_of(NULL, 0), found;
+    struct buf record = { 0 }, key = { 0 };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    e.receiver.name = STR("r\xff");
+    nflog_key_write(&key, e.group_key, &e.receiver);
+    nflog_log(l, at(0), &e, 1000, &record);
+    assert_true(nflog_query(l, &a, buf_view(&key), &found));
+    const struct replica r = nflog_replica(peer);
+    r.merge(r.state, at(0), buf_view(&record), 1, NULL, NULL);
+    assert_true(nflog_query(peer, &a, buf_view(&key), &found));
+    arena_deinit(&a);
+    buf_deinit(&record);
+    buf_deinit(&key);
+    nflog_free(l);
+    nflog_free(peer);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -423,6 +445,7 @@ int main(void)
         cmocka_unit_test(damage_anywhere_refuses_the_entry),
         cmocka_unit_test(a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobody),
         cmocka_unit_test(entries_keep_their_places_and_walks_their_slices),
+        cmocka_unit_test(an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
