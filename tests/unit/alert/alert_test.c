@@ -168,9 +168,11 @@ static void a_source_is_a_node_or_the_url_before_a_graph_link(void **state)
 {
     (void)state;
     const uint64_t source = alert_source_of_url(STR("http://p/graph?g0.expr=up"));
-    assert_int_equal(source, labels_fingerprint((struct labels){ &(struct label){ STR("url"), STR("http://p") }, 1 }) | 1);
+    assert_int_equal(source,
+                     labels_fingerprint((struct labels){ &(struct label){ STR("url"), STR("http://p") }, 1 }) | 1);
     assert_int_equal(alert_source_of_url(STR("http://p/graph?g0.expr=down")), source);
-    assert_int_equal(alert_source_of_node(STR("b")), labels_fingerprint((struct labels){ &(struct label){ STR("node"), STR("b") }, 1 }) | 1);
+    assert_int_equal(alert_source_of_node(STR("b")),
+                     labels_fingerprint((struct labels){ &(struct label){ STR("node"), STR("b") }, 1 }) | 1);
     assert_int_equal(alert_source_of_url(STR("/graph?g0.expr=up")) | alert_source_of_url(STR("http://p/")), 0);
 }
 
@@ -181,15 +183,20 @@ static void times_merge_only_if_an_end_of_the_fresh_lies_strictly_inside_the_sto
         int64_t start, end, now; /* the stored is from 10 to 20 */
         bool stored_start, stored_end;
     } rows[] = {
-        { 10, 15, 0, false, true },  { 5, 10, 0, false, false },   { 5, 11, 0, false, true },  { 15, 20, 0, true, false },
-        { 19, 30, 0, true, false },  { 20, 30, 0, false, false },  { 5, 30, 0, false, false }, { 12, 15, 14, true, true },
-        { 12, 15, 15, true, false }, { 12, 15, 20, true, true },   { 12, 25, 30, true, false },
+        { 10, 15, 0, false, true }, { 5, 10, 0, false, false },  { 5, 11, 0, false, true },
+        { 15, 20, 0, true, false }, { 19, 30, 0, true, false },  { 20, 30, 0, false, false },
+        { 5, 30, 0, false, false }, { 12, 15, 14, true, true },  { 12, 15, 15, true, false },
+        { 12, 15, 20, true, true }, { 12, 25, 30, true, false },
     };
-    const struct alert_spec stored = { .starts_at = { 10, 0 }, .ends_at = { 20, 0 }, .starts_offset_s = 1, .ends_offset_s = 1 };
+    const struct alert_spec stored = {
+        .starts_at = { 10, 0 }, .ends_at = { 20, 0 }, .starts_offset_s = 1, .ends_offset_s = 1
+    };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        const struct alert_spec m = alert_spec_merge(&stored, &(struct alert_spec){ .starts_at = { rows[i].start, 0 }, .ends_at = { rows[i].end, 0 } },
-                                                     (struct wire_time){ rows[i].now, 0 });
-        assert_true(m.starts_offset_s == rows[i].stored_start && m.starts_at.s == (rows[i].stored_start ? 10 : rows[i].start));
+        const struct alert_spec m = alert_spec_merge(
+            &stored, &(struct alert_spec){ .starts_at = { rows[i].start, 0 }, .ends_at = { rows[i].end, 0 } },
+            (struct wire_time){ rows[i].now, 0 });
+        assert_true(m.starts_offset_s == rows[i].stored_start &&
+                    m.starts_at.s == (rows[i].stored_start ? 10 : rows[i].start));
         assert_true(m.ends_offset_s == rows[i].stored_end && m.ends_at.s == (rows[i].stored_end ? 20 : rows[i].end));
     }
 }

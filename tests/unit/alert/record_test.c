@@ -244,11 +244,17 @@ static void records_are_taken_up_to_the_bounds_of_their_fields(void **state)
 static void each_kind_is_these_bytes(void **state)
 {
     (void)state;
-    static const struct str want = STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0" "\3\0\1r" FP "\2\0" "\4\2\0" "\5" FP "\6" FP FP FP FP "\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0");
+    static const struct str want = STR_INIT("\1\0" TIMES "\0\0" A_IS "\0\0"
+                                            "\3\0\1r" FP "\2\0"
+                                            "\4\2\0"
+                                            "\5" FP "\6" FP FP FP FP "\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\0");
     struct buf b = { 0 };
     struct alert_record r;
     struct err err;
-    write_whole(&b, &(struct alert_spec){ .labels = { &(struct label){ STR("a"), STR("b") }, 1 }, .starts_at = { 1, 0 }, .ends_at = { 2, 0 }, .updated_at = { 3, 0 } });
+    write_whole(&b, &(struct alert_spec){ .labels = { &(struct label){ STR("a"), STR("b") }, 1 },
+                                          .starts_at = { 1, 0 },
+                                          .ends_at = { 2, 0 },
+                                          .updated_at = { 3, 0 } });
     alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false });
     alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
     alert_record_write_told(&b, STR(FP));
@@ -263,7 +269,8 @@ static void each_kind_is_these_bytes(void **state)
     alert_snapshot_begin(&b);
     alert_snapshot_end(&b);
     struct str records;
-    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\1")) && alert_snapshot_open(buf_view(&b), &records, &err) && records.n == 0);
+    assert_true(b.n == 19 && str_starts(buf_view(&b), STR("tocsin-alerts\n\1")) &&
+                alert_snapshot_open(buf_view(&b), &records, &err) && records.n == 0);
     b.p[14] = 2;
     assert_false(alert_snapshot_open(buf_view(&b), &records, &err));
     assert_string_equal(err.text, "snapshot of alerts: unknown version 2");

@@ -373,9 +373,14 @@ static struct wire_time at_ms(int64_t ms)
 
 static struct alert_spec said(int64_t ends_ms, int64_t updated_ms)
 {
-    static const struct label name = { STR_INIT("alertname"), STR_INIT("A") }, notes[] = { { STR_INIT("k"), STR_INIT("v") }, { STR_INIT("l"), STR_INIT("w") } };
-    return (struct alert_spec){ .labels = { &name, 1 }, .annotations = { notes, 2 }, .generator_url = STR("u"), .starts_at = at(0),
-                                .ends_at = at_ms(ends_ms), .updated_at = at_ms(updated_ms) };
+    static const struct label name = { STR_INIT("alertname"), STR_INIT("A") },
+                              notes[] = { { STR_INIT("k"), STR_INIT("v") }, { STR_INIT("l"), STR_INIT("w") } };
+    return (struct alert_spec){ .labels = { &name, 1 },
+                                .annotations = { notes, 2 },
+                                .generator_url = STR("u"),
+                                .starts_at = at(0),
+                                .ends_at = at_ms(ends_ms),
+                                .updated_at = at_ms(updated_ms) };
 }
 
 static enum alert_change merge(struct alert_store *st, int64_t now_ms, struct alert_spec spec)
@@ -446,9 +451,10 @@ static void a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_
         int64_t updated_ms, ends_ms, back_ms; /* the last sign of life is at 1000 */
         bool held;
     } rows[] = {
-        { 0, 1000, 2000, false },    { 0, 1001, 2000, true },   { 0, 2000, 2000, true },    { 0, 2001, 2000, false },
-        { 1500, 1500, 2000, false }, { 1499, 1500, 2000, true }, { 0, 31000, 30999, false }, { 0, 61000, 31000, true },
-        { 0, 61001, 31000, false },  { 1001, 31001, 31000, false },
+        { 0, 1000, 2000, false },      { 0, 1001, 2000, true },     { 0, 2000, 2000, true },
+        { 0, 2001, 2000, false },      { 1500, 1500, 2000, false }, { 1499, 1500, 2000, true },
+        { 0, 31000, 30999, false },    { 0, 61000, 31000, true },   { 0, 61001, 31000, false },
+        { 1001, 31001, 31000, false },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
@@ -477,9 +483,10 @@ static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pau
         enum alert_change change;
         int64_t updated_ms;
     } rows[] = {
-        { 9000, 5000, 11999, ALERT_OLDER, 9000 },    { 9000, 5000, 12000, ALERT_CHANGED, 12000 }, { 9000, 10000, 10001, ALERT_CHANGED, 10001 },
-        { 9000, 9999, 10001, ALERT_CHANGED, 9999 },  { 9000, 9000, 10001, ALERT_CHANGED, 9000 },  { 9799, 5000, 10001, ALERT_OLDER, 9799 },
-        { 9800, 5000, 10001, ALERT_CHANGED, 9800 },  { 9000, 9500, 9400, ALERT_RESENT, 9400 },
+        { 9000, 5000, 11999, ALERT_OLDER, 9000 },     { 9000, 5000, 12000, ALERT_CHANGED, 12000 },
+        { 9000, 10000, 10001, ALERT_CHANGED, 10001 }, { 9000, 9999, 10001, ALERT_CHANGED, 9999 },
+        { 9000, 9000, 10001, ALERT_CHANGED, 9000 },   { 9799, 5000, 10001, ALERT_OLDER, 9799 },
+        { 9800, 5000, 10001, ALERT_CHANGED, 9800 },   { 9000, 9500, 9400, ALERT_RESENT, 9400 },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct alert_store *st = new_store(0);
@@ -528,7 +535,8 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
     const uint64_t version = alert_store_version(st);
     uint32_t cursor = 0;
     assert_true(alert_store_gc(st, at(10), &cursor, 1));
-    assert_true(alert_store_version(st) > version && alert_store_at(st, 1) == b && !alert_store_at(st, 0) && !alert_store_at(st, 2));
+    assert_true(alert_store_version(st) > version && alert_store_at(st, 1) == b && !alert_store_at(st, 0) &&
+                !alert_store_at(st, 2));
     assert_false(alert_store_gc(st, at(10), &cursor, 1));
     assert_null(alert_store_at(st, 1));
     assert_int_equal(alert_store_merge_times(st, at(10), b->fp, at(99), at(10), &s), ALERT_UNKNOWN);
@@ -544,7 +552,8 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
 static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected(void **state)
 {
     (void)state;
-    struct alert_store *st = alert_store_new(&(struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
+    struct alert_store *st =
+        alert_store_new(&(struct alert_store_options){ .per_alertname_limit = 1, .names_in_metrics = true });
     struct alert_spec other = said(90000, 2);
     other.labels = (struct labels){ (struct label[]){ other.labels.v[0], { STR("b"), STR("c") } }, 2 };
     merge(st, 1, said(90000, 1));
@@ -553,7 +562,8 @@ static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_co
     assert_int_equal(merge(st, 4, other), ALERT_REFUSED);
     assert_int_equal(merge(st, 5, other), ALERT_NEW);
     assert_true(gauge_get(&alert_store_stats(st)->limit) == 1);
-    assert_int_equal(counter_get(metric_vec_counter(alert_store_stats(st)->limited_named, &other.labels.v[0].value)), 2);
+    assert_int_equal(counter_get(metric_vec_counter(alert_store_stats(st)->limited_named, &other.labels.v[0].value)),
+                     2);
     alert_store_free(st);
 }
 

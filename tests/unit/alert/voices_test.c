@@ -130,7 +130,9 @@ static void peers_hear_of_beginnings_ends_and_of_what_lasts(void **state)
 
 static bool peer_hears(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
 {
-    return alert_store_hear(st, at(now), &(struct alert_voice){ labels_fingerprint((struct labels){ &name, 1 }), source, wire_time_to_ms(at(ends)) });
+    return alert_store_hear(
+        st, at(now),
+        &(struct alert_voice){ labels_fingerprint((struct labels){ &name, 1 }), source, wire_time_to_ms(at(ends)) });
 }
 
 static void a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left(void **state)
@@ -139,7 +141,8 @@ static void a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left
     static const struct {
         int64_t now, ends;
         bool told;
-    } words[] = { { 0, 100, true }, { 50, 150, false }, { 51, 151, true }, { 60, 60, true }, { 61, 60, false }, { 62, 70, true } };
+    } words[] = { { 0, 100, true }, { 50, 150, false }, { 51, 151, true },
+                  { 60, 60, true }, { 61, 60, false },  { 62, 70, true } };
     struct alert_store *st = new_store();
     struct alert_voice_news *news = alert_store_voice_news(st);
     for (size_t i = 0; i < ARRAY_LEN(words); i++, news->n = 0) {
@@ -159,7 +162,8 @@ static void an_outvoiced_alert_lasts_as_long_as_the_longest_voice(void **state)
     (void)state;
     struct alert_store *st = new_store();
     (void)say(st, A, 1, 900);
-    assert_false(peer_hears(st, B, 2, 100) || peer_hears(st, 3, 2, 200) || peer_hears(st, 4, 2, 150) || peer_hears(st, NOBODY, 2, 999));
+    assert_false(peer_hears(st, B, 2, 100) || peer_hears(st, 3, 2, 200) || peer_hears(st, 4, 2, 150) ||
+                 peer_hears(st, NOBODY, 2, 999));
     assert_int_equal(say(st, NOBODY, 3, 900), ALERT_FIRING); /* silences nobody */
     assert_int_equal(say(st, A, 10, 10), ALERT_FIRING);
     assert_int_equal(wire_time_cmp(alert_store_at(st, 0)->ends_at, at(200)), 0);

@@ -730,7 +730,8 @@ static void expect_timers(struct alert_world *w, struct buf *records, const char
         if (wire_time_is_zero(r.timer.due))
             buf_c(&got, "gone;");
         else
-            buf_printf(&got, "%lld%s;", (long long)wire_time_to_ms(r.timer.due) - ALERT_WORLD_EPOCH * 1000LL, r.timer.flushed ? " flushed" : "");
+            buf_printf(&got, "%lld%s;", (long long)wire_time_to_ms(r.timer.due) - ALERT_WORLD_EPOCH * 1000LL,
+                       r.timer.flushed ? " flushed" : "");
     }
     assert_string_equal(buf_view(&got).p, want);
     buf_deinit(&got);
@@ -839,14 +840,10 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
         bool flushed, peers, gone;
         int64_t first_ms, second_ms;
     } cases[] = {
-        { 1, false, true, false, 1, 30001 },
-        { 10001, false, true, false, 10000, 40000 },
-        { 25000, true, true, false, 25000, 55000 },
-        { 30001, true, true, false, 30000, 60000 },
-        { -1, true, true, false, 0, 29999 },
-        { -47000, true, true, false, 0, 13000 },
-        { -47000, true, false, false, 0, 30000 },
-        { 3000, true, true, true, 10000, 40000 },
+        { 1, false, true, false, 1, 30001 },        { 10001, false, true, false, 10000, 40000 },
+        { 25000, true, true, false, 25000, 55000 }, { 30001, true, true, false, 30000, 60000 },
+        { -1, true, true, false, 0, 29999 },        { -47000, true, true, false, 0, 13000 },
+        { -47000, true, false, false, 0, 30000 },   { 3000, true, true, true, 10000, 40000 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_world w;
@@ -877,7 +874,8 @@ static void restored_timers_wait_for_their_alerts_until_the_grace_is_over(void *
     for (int64_t ms = 299999; ms <= 300000; ms++) {
         struct alert_world w;
         alert_world_init(&w, 1);
-        dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 305000), true });
+        dispatch_restore_timer(
+            w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 305000), true });
         alert_world_configure(&w, BASIC);
         alert_world_run(&w, ms);
         alert_world_post(&w, "alertname=A", HOUR_MS);
@@ -893,7 +891,8 @@ static void a_reload_keeps_the_wait_of_a_group_that_was_never_flushed(void **sta
         int64_t reload_ms;
         int wait_s;
         int64_t next_ms;
-    } cases[] = { { 4000, 10, 10000 }, { 4000, 60, 10000 }, { 4000, 5, 9000 }, { 15000, 20, 35000 }, { 15000, 60, 40000 }, { 15000, 10, 45000 } };
+    } cases[] = { { 4000, 10, 10000 },  { 4000, 60, 10000 },  { 4000, 5, 9000 },
+                  { 15000, 20, 35000 }, { 15000, 60, 40000 }, { 15000, 10, 45000 } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct alert_world w;
         begin(&w);
@@ -1046,8 +1045,11 @@ static void after_five_seconds_of_a_pause_a_peers_end_counts_more_than_own_sourc
     for (int64_t ms = 4999; ms <= 5000; ms++) {
         struct paused p;
         struct alert_world *w = begin_with_peers(&p, 2);
-        struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"), .starts_at = alert_world_wall(w),
-                                   .updated_at = alert_world_wall(w), .ends_at = alert_world_at(w, HOUR_MS), .source = 1 };
+        struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"),
+                                   .starts_at = alert_world_wall(w),
+                                   .updated_at = alert_world_wall(w),
+                                   .ends_at = alert_world_at(w, HOUR_MS),
+                                   .source = 1 };
         struct dispatch_alert a = { .spec = &spec };
         alert_world_step(w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
         w->now = mono_add(w->now, ms);
@@ -1106,7 +1108,8 @@ static void what_reloads_in_a_row_leave_behind_is_let_go_in_slices(void **state)
     alert_world_init(&w, 1);
     configure_timing(&w, 10, 30);
     post_many(&w, "alertname", 1500);
-    const struct alert_slot *first = alert_world_slot(&w, "alertname=0,s=1"), *last = alert_world_slot(&w, "alertname=1499,s=1");
+    const struct alert_slot *first = alert_world_slot(&w, "alertname=0,s=1"),
+                            *last = alert_world_slot(&w, "alertname=1499,s=1");
     for (int i = 0; i < 6; i++)
         alert_world_configure(&w, BASIC);
     assert_int_equal(dispatch_groups_count(w.d), 0);
@@ -1196,8 +1199,10 @@ static void alerts_are_counted_as_they_come_and_by_group_if_that_is_asked_for(vo
     alert_world_run(&w, 12000);
     alert_world_post(&w, "alertname=B", 1000);
     dispatch_collect(w.d, alert_world_wall(&w));
-    assert_true(gauge_of(&w, "{}:{alertname=\"A\"}", "active") == 2 && gauge_of(&w, "{}:{alertname=\"A\"}", "suppressed") == 1);
-    assert_true(gauge_of(&w, "{}:{alertname=\"A\"}", "unprocessed") == 0 && gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 1);
+    assert_true(gauge_of(&w, "{}:{alertname=\"A\"}", "active") == 2 &&
+                gauge_of(&w, "{}:{alertname=\"A\"}", "suppressed") == 1);
+    assert_true(gauge_of(&w, "{}:{alertname=\"A\"}", "unprocessed") == 0 &&
+                gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 1);
     alert_world_run(&w, 12000);
     dispatch_collect(w.d, alert_world_wall(&w));
     assert_true(gauge_of(&w, "{}:{alertname=\"B\"}", "unprocessed") == 0); /* gone with its group */
@@ -1242,7 +1247,8 @@ static void the_life_of_alerts_is_recorded(void **state)
     size_t with_muted = 0;
     for (struct str rest = buf_view(&lines.lines), json; events_take(&rest, &type, &json);) {
         buf_printf(&got, "%.*s ", STR_ARG(event_type_name(type)));
-        const struct str hash = arena_printf(&w.arena, "{\"hash\":\"%llu\"}", (unsigned long long)alert_world_slot(&w, "n=silenced")->value->nflog_hash);
+        const struct str hash = arena_printf(&w.arena, "{\"hash\":\"%llu\"}",
+                                             (unsigned long long)alert_world_slot(&w, "n=silenced")->value->nflog_hash);
         with_muted += str_contains(json, STR("\"mutedAlerts\"")) && str_contains(json, hash);
     }
     assert_string_equal(got.p, "alert_created alert_grouped alert_created alert_grouped alert_created alert_grouped "
@@ -1304,7 +1310,8 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
         assert_true(wire_time_cmp(row->ends_at, s->ends_at) == 0 && wire_time_cmp(row->updated_at, s->updated_at) == 0);
         assert_true(row->held == s->held && row->routes->n == 1);
         assert_int_equal(row->inhibited_by, row->inhibited ? alert_world_slot(w, "alertname=S,s=1")->fp : 0);
-        assert_int_equal(row->silenced_by_count, silence_store_match(w->silences, v->now, alert_labels(s->value, &w->arena), ids, 4));
+        assert_int_equal(row->silenced_by_count,
+                         silence_store_match(w->silences, v->now, alert_labels(s->value, &w->arena), ids, 4));
         for (size_t i = 0; i < row->silenced_by_count; i++)
             assert_true(str_eq(row->silenced_by[i], ids[i]));
         assert_true(row->silenced_by_count || !row->silenced_by);
@@ -1312,7 +1319,8 @@ static void expect_as_stored(struct alert_world *w, const struct dispatch_view *
     }
     for (const struct dispatch_group_row *g = v->groups; g < v->groups + v->groups_count; g++)
         for (size_t i = 0; i < g->alerts_count; i++, in_groups++)
-            assert_true(str_eq(alert_label_value(v->alerts[g->alerts[i]].alert, g->labels.v[0].name), g->labels.v[0].value));
+            assert_true(
+                str_eq(alert_label_value(v->alerts[g->alerts[i]].alert, g->labels.v[0].name), g->labels.v[0].value));
     assert_int_equal(in_groups, v->alerts_count);
 }
 
@@ -1329,7 +1337,8 @@ static void views_show_the_stores_whether_their_rows_are_new_or_written_again(vo
     for (int round = 0; round < 12; round++) {
         for (int i = 0; i < round % 4 * 50; i++) {
             unsigned n = (unsigned)rng_below(&w.rng, 300);
-            alert_world_post(&w, arena_printf(&w.arena, "alertname=%u,n=%u,t=%u%c", n % 7, n, n % 2, 0).p, 1000 + 1000 * (i % 2));
+            alert_world_post(&w, arena_printf(&w.arena, "alertname=%u,n=%u,t=%u%c", n % 7, n, n % 2, 0).p,
+                             1000 + 1000 * (i % 2));
         }
         const struct wire_time before = alert_world_wall(&w);
         alert_world_run(&w, 1000);
@@ -1343,7 +1352,8 @@ static void views_show_the_stores_whether_their_rows_are_new_or_written_again(vo
         dispatch_view_release(kept ? NULL : v);
     }
     alert_world_deinit(&w);
-    assert_true(str_eq(kept->groups[0].key, STR("{}:{alertname=\"S\"}")) && kept->alerts[0].routes->v[0] == 0); /* it outlives all */
+    assert_true(str_eq(kept->groups[0].key, STR("{}:{alertname=\"S\"}")) &&
+                kept->alerts[0].routes->v[0] == 0); /* it outlives all */
     assert_true(str_eq(kept->groups[0].route->receiver, kept->receivers->v[0].name));
     dispatch_view_release(kept);
 }
@@ -1353,10 +1363,11 @@ static void a_group_is_muted_by_the_intervals_that_its_last_flush_found(void **s
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route: {receiver: r, group_wait: 0s, group_interval: 1m, routes: [{mute_time_intervals: [two, one]}]}\n"
-                              "receivers: [{name: r}]\ntime_intervals:\n"
-                              "- {name: one, time_intervals: [{times: [{start_time: '00:00', end_time: '00:01'}]}]}\n"
-                              "- {name: two, time_intervals: [{times: [{start_time: '00:00', end_time: '00:02'}]}]}\n");
+    alert_world_configure(
+        &w, "route: {receiver: r, group_wait: 0s, group_interval: 1m, routes: [{mute_time_intervals: [two, one]}]}\n"
+            "receivers: [{name: r}]\ntime_intervals:\n"
+            "- {name: one, time_intervals: [{times: [{start_time: '00:00', end_time: '00:01'}]}]}\n"
+            "- {name: two, time_intervals: [{times: [{start_time: '00:00', end_time: '00:02'}]}]}\n");
     alert_world_post(&w, "n=a", HOUR_MS);
     for (size_t muting = 3; muting-- > 0; alert_world_run(&w, 60000)) {
         struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), true);
@@ -1376,7 +1387,8 @@ static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void *
     (void)state;
     struct alert_world w;
     alert_world_init(&w, 1);
-    alert_world_configure(&w, "route: {receiver: r, group_wait: 0s, routes: [{group_interval: 10s, continue: true}, {matchers: [n=a], group_interval: 20s}]}\n"
+    alert_world_configure(&w, "route: {receiver: r, group_wait: 0s, routes: [{group_interval: 10s, continue: true}, "
+                              "{matchers: [n=a], group_interval: 20s}]}\n"
                               "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n");
     alert_world_post(&w, "n=a", 5000);
     alert_world_run(&w, 15000);

@@ -20,7 +20,8 @@ static struct alert_world *begin(struct world *f)
     *f = (struct world){ .history = history_new(0), .seen_ms = -1 };
     alert_world_init(&f->w, 1);
     dispatch_set_history(f->w.d, f->history);
-    alert_world_configure(&f->w, "route: {receiver: r, group_wait: 10s, group_interval: 30s, routes: [{matchers: [m=1], mute_time_intervals: [always]}]}\n"
+    alert_world_configure(&f->w, "route: {receiver: r, group_wait: 10s, group_interval: 30s, routes: [{matchers: "
+                                 "[m=1], mute_time_intervals: [always]}]}\n"
                                  "receivers: [{name: r, webhook_configs: [{url: 'http://x/'}]}]\n"
                                  "time_intervals: [{name: always, time_intervals: [{days_of_month: ['1:31']}]}]\n"
                                  "inhibit_rules: [{source_matchers: [s=1], target_matchers: [t=1]}]\n");
@@ -36,17 +37,22 @@ static void end(struct world *f)
 /* What is added within so many ms, oldest first: "second kind who seconds text;". */
 static const char *found(struct world *f, int64_t ms)
 {
-    static const char *const kinds[HISTORY_KINDS] = { [HISTORY_FIRING] = "firing", [HISTORY_RESOLVED] = "resolved", [HISTORY_MUTED] = "muted" };
+    static const char *const kinds[HISTORY_KINDS] = {
+        [HISTORY_FIRING] = "firing", [HISTORY_RESOLVED] = "resolved", [HISTORY_MUTED] = "muted"
+    };
     struct arena *a = &f->w.arena;
     struct history_event e;
     const char *text = "";
     alert_world_run(&f->w, ms);
     struct history_view *v = history_view(f->history);
     while (history_view_next(v, a, &e) && (e.at -= ALERT_WORLD_EPOCH * 1000LL) > f->seen_ms)
-        text = e.kind == HISTORY_DUE
-                   ? arena_printf(a, "%d due %.*s %.*s %d;%s%c", (int)(e.at / 1000), STR_ARG(e.group), STR_ARG(e.receiver), (int)e.count, text, 0).p
-                   : arena_printf(a, "%d %s %.*s %.0f%s%.*s;%s%c", (int)(e.at / 1000), kinds[e.kind], STR_ARG(labels_get(e.labels, STR("n"))),
-                                  e.seconds, e.text.n ? " " : "", STR_ARG(e.text), text, 0).p;
+        text = e.kind == HISTORY_DUE ? arena_printf(a, "%d due %.*s %.*s %d;%s%c", (int)(e.at / 1000), STR_ARG(e.group),
+                                                    STR_ARG(e.receiver), (int)e.count, text, 0)
+                                           .p
+                                     : arena_printf(a, "%d %s %.*s %.0f%s%.*s;%s%c", (int)(e.at / 1000), kinds[e.kind],
+                                                    STR_ARG(labels_get(e.labels, STR("n"))), e.seconds,
+                                                    e.text.n ? " " : "", STR_ARG(e.text), text, 0)
+                                           .p;
     history_view_free(v);
     f->seen_ms = f->w.now.ms - ALERT_WORLD_START;
     return text;
@@ -106,10 +112,15 @@ static void what_mutes_an_alert_is_told_once(void **state)
     struct str id = alert_world_silence(w, "n=a", 4000, HOUR_MS);
     alert_world_run(w, 10000);
     f.seen_ms = 10000;
-    assert_string_equal(found(&f, 60000), arena_printf(&w->arena, "10 muted a 6 by silence %.*s of me;10 muted b 10 by an inhibition rule, "
-                                                                  "because of {n=\"c\", s=\"1\"};%c", STR_ARG(id), 0).p);
+    assert_string_equal(found(&f, 60000),
+                        arena_printf(&w->arena,
+                                     "10 muted a 6 by silence %.*s of me;10 muted b 10 by an inhibition rule, "
+                                     "because of {n=\"c\", s=\"1\"};%c",
+                                     STR_ARG(id), 0)
+                            .p);
     alert_world_post(w, "n=d,m=1", HOUR_MS);
-    assert_string_equal(found(&f, 60000), "80 firing d 10;80 due {}/{m=\"1\"}:{} r 1;80 muted d 10 for r by the time interval always;");
+    assert_string_equal(found(&f, 60000),
+                        "80 firing d 10;80 due {}/{m=\"1\"}:{} r 1;80 muted d 10 for r by the time interval always;");
     end(&f);
 }
 

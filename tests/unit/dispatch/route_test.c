@@ -253,7 +253,8 @@ static void a_child_has_all_of_its_parent_with_its_own_labels_in_between(void **
         assert_true(r->depth == (i == 1 ? 1 : 2) && r->parent == route_tree_at(l.tree, i > 1));
         labels_write(&out, r->labels);
     }
-    assert_string_equal(out.p, "{b=\"p\", d=\"p\", f=\"p\"}{a=\"c\", b=\"p\", d=\"c\", e=\"c\", f=\"p\"}{b=\"p\", c=\"c\", d=\"p\", f=\"p\", g=\"c\"}");
+    assert_string_equal(out.p, "{b=\"p\", d=\"p\", f=\"p\"}{a=\"c\", b=\"p\", d=\"c\", e=\"c\", f=\"p\"}{b=\"p\", "
+                               "c=\"c\", d=\"p\", f=\"p\", g=\"c\"}");
     buf_deinit(&out);
     unload(&l);
 }
@@ -267,7 +268,8 @@ static void a_router_that_has_seen_too_many_values_starts_over(void **state)
     for (int i = 0; i < 20000; i++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", i % 9000);
-        assert_int_equal(router_match(r, (struct labels){ &(struct label){ STR("n"), str_c(text) }, 1 })->v[0], i % 10 == 7);
+        assert_int_equal(router_match(r, (struct labels){ &(struct label){ STR("n"), str_c(text) }, 1 })->v[0],
+                         i % 10 == 7);
     }
     router_release(r);
     unload(&l);
@@ -286,7 +288,8 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
         { "routes: [{}, null]", "empty or null route in routes" },
         { "routes: [{routes: [{receiver: x}]}]", "undefined receiver \"x\" used in route" },
         { "routes: [{routes: [{mute_time_intervals: [t, x]}]}]", "undefined time interval \"x\" used in route" },
-        { "routes: [{mute_time_intervals: [x], active_time_intervals: [y]}]", "undefined time interval \"y\" used in route" },
+        { "routes: [{mute_time_intervals: [x], active_time_intervals: [y]}]",
+          "undefined time interval \"y\" used in route" },
         { "match: {a: b}", "root route must not have any matchers" },
         { "mute_time_intervals: [t]", "root route must not have any mute time intervals" },
         { "active_time_intervals: [t]", "root route must not have any active time intervals" },
@@ -295,7 +298,8 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
         char yaml[256];
         struct config *c;
         struct err err = { 0 };
-        (void)snprintf(yaml, sizeof yaml, "route: {receiver: r, %s}\nreceivers: [{name: r}]\ntime_intervals: [{name: t}]\n", cases[i][0]);
+        (void)snprintf(yaml, sizeof yaml,
+                       "route: {receiver: r, %s}\nreceivers: [{name: r}]\ntime_intervals: [{name: t}]\n", cases[i][0]);
         assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c, NULL, &err));
         if (!str_ends(err_text(&err), str_c(cases[i][1])))
             fail_msg("%s: %s", cases[i][0], err.text);

@@ -397,9 +397,17 @@ static void an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_o
     static const struct {
         int64_t ours, theirs, newer; /* ends, from now */
         bool asked;
-    } cases[] = { { UNKNOWN, OLD + 1, 0, true }, { UNKNOWN, OLD, 0, false },      { 1, 0, 1, true },           { 1, 0, 0, false },
-                  { 99999, OLD, 1, true },       { 0, 1, 1, true },               { SOON, SOON + 1, 1, true }, { SOON + 1, 99999, 1, false },
-                  { SOON, SOON, 1, false },      { OLD - 9, OLD, 1, false },      { OLD, OLD + 1, 1, true } };
+    } cases[] = { { UNKNOWN, OLD + 1, 0, true },
+                  { UNKNOWN, OLD, 0, false },
+                  { 1, 0, 1, true },
+                  { 1, 0, 0, false },
+                  { 99999, OLD, 1, true },
+                  { 0, 1, 1, true },
+                  { SOON, SOON + 1, 1, true },
+                  { SOON + 1, 99999, 1, false },
+                  { SOON, SOON, 1, false },
+                  { OLD - 9, OLD, 1, false },
+                  { OLD, OLD + 1, 1, true } };
     begin(2);
     for (uint64_t i = 0; i < ARRAY_LEN(cases); i++) {
         if (cases[i].ours != UNKNOWN)
@@ -407,10 +415,12 @@ static void an_alert_is_asked_for_if_it_is_unknown_ends_otherwise_or_would_run_o
         for (int again = 0; again < 3; again++) { /* once in a round */
             if (again == 2)
                 (void)next_message(ALERT_SYNC_HURRY, ALERT_SYNC_DIGEST);
-            tell(ALERT_SYNC_LIST, 0, (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs), (uint64_t)(100 + cases[i].newer) }, 3);
+            tell(ALERT_SYNC_LIST, 0,
+                 (uint64_t[]){ i, (uint64_t)(wall + cases[i].theirs), (uint64_t)(100 + cases[i].newer) }, 3);
             assert_int_equal(sides[0].out.count, cases[i].asked && again != 1);
         }
-        assert_true(!cases[i].asked || (sides[0].out.msgs[0].bytes.n == 16 && get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
+        assert_true(!cases[i].asked ||
+                    (sides[0].out.msgs[0].bytes.n == 16 && get_le64(sides[0].out.msgs[0].bytes.p + 8) == i));
     }
     assert_true(counter_get(&sides[0].stats.fetches_sent) == 12 && counter_get(&sides[0].stats.refused) == 0);
 }
@@ -424,7 +434,9 @@ static void a_digest_names_what_ends_within_two_rounds_or_six_among_more_than_si
         put(0, i, wall + (i < 2 ? 2 : 6) * ALERT_SYNC_INTERVAL_MS + (wall_ms)(i % 2), 5);
     for (size_t peers = 1; peers <= 17; peers++, alert_sync_out_reset(&out)) {
         for (int twice = 0; twice < 2; twice++)
-            alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { (char[]){ (char)('a' + peers) }, 1 } }, &out);
+            alert_sync_step(
+                sides[0].sync, now, wall,
+                &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { (char[]){ (char)('a' + peers) }, 1 } }, &out);
         alert_sync_out_reset(&out);
         alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
         alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_TIMER }, &out);
@@ -445,9 +457,11 @@ static void of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_l
     for (uint64_t i = 1; i <= 3; i++)
         put(0, i, 50, 50); /* long over: in no hash */
     put(0, UINT64_MAX, wall + 1000, 50);
-    tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
+    tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS,
+         (uint64_t[]){ 1, 50, 49, 2, 49, 50, 3, 49, 49, 4, 1, 1, UINT64_MAX, 1, 1 }, 15);
     const struct str list = next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST);
-    assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 && get_le64(list.p + 8) == UINT64_MAX && get_le64(list.p + 32) == 3);
+    assert_true(list.n == 8 + 48 && get_le32(list.p + 4) == 9 && get_le64(list.p + 8) == UINT64_MAX &&
+                get_le64(list.p + 32) == 3);
     assert_true(counter_get(&sides[0].stats.digests_received) == 1 && counter_get(&sides[0].stats.lists_sent) == 1);
     assert_true(mono_before(now, alert_sync_deadline(sides[0].sync)));
 }
@@ -473,7 +487,9 @@ static void messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_or
     static const struct {
         const char *key;
         size_t most, each; /* words */
-    } bounds[] = { { ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS + 3 * 32768, 3 }, { ALERT_SYNC_LIST, 3 * 8192, 3 }, { ALERT_SYNC_FETCH, 8192, 1 } };
+    } bounds[] = { { ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS + 3 * 32768, 3 },
+                   { ALERT_SYNC_LIST, 3 * 8192, 3 },
+                   { ALERT_SYNC_FETCH, 8192, 1 } };
     begin(2);
     const struct counter *refused = &sides[0].stats.refused;
     for (size_t i = 0; i < ARRAY_LEN(bounds); i++)

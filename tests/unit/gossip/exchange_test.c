@@ -570,12 +570,14 @@ static void each_phase_of_a_push_pull_has_the_whole_timeout_and_takes_only_its_o
     one_pass(&o, 9999);
     assert_int_equal(o.out.count, 0);
     one_state(&o, id, STR("12345"));
-    assert_true(counter_get(&o.stats.sent_full) == 1 && counter_get(&o.stats.sent_size_full) == 5 && one_effect(&o, GOSSIP_WRITE)->stream == id);
+    assert_true(counter_get(&o.stats.sent_full) == 1 && counter_get(&o.stats.sent_size_full) == 5 &&
+                one_effect(&o, GOSSIP_WRITE)->stream == id);
     one_pass(&o, 9999);
     msg_ack_encode(&b, &(struct msg_ack){ 0 });
     one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
     const struct gossip_effect *e = one_effect(&o, GOSSIP_JOINED);
-    assert_true(str_eq(e->bytes, STR("received invalid msgType, expected pushPullMsg")) && gossip_addr_eq(e->addr, one_addr(2)));
+    assert_true(str_eq(e->bytes, STR("received invalid msgType, expected pushPullMsg")) &&
+                gossip_addr_eq(e->addr, one_addr(2)));
     assert_true(one_effect(&o, GOSSIP_ABORT)->stream == id && !one_effect(&o, GOSSIP_COMPARED));
 }
 
@@ -602,14 +604,16 @@ static void lists_are_sent_whole_and_the_dead_in_them_only_suspected(void **stat
     (void)state;
     one_no_probes(&o);
     one_crowd(&o, 0, 4, true);
-    struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT), node("n2", 4, GOSSIP_GONE), node("n3", 5, 4) };
+    struct msg_node nodes[] = { node("n0", 2, GOSSIP_DEAD), node("n1", 3, GOSSIP_SUSPECT), node("n2", 4, GOSSIP_GONE),
+                                node("n3", 5, 4) };
     struct buf damaged = { 0 };
     gossip_full_state_add(&damaged, STR("sil"), STR("x"));
     buf_c(&damaged, "\x0a\x05");
     put_push_pull(&b, false, nodes, 4, buf_view(&damaged));
     one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
     one_expect_log(&o, LOG_WARN, "Received a full state that does not decode");
-    assert_true(one_effects(&o, GOSSIP_DELIVER) == 1 && gossip_addr_eq(one_effect(&o, GOSSIP_DELIVER)->addr, one_addr(2)));
+    assert_true(one_effects(&o, GOSSIP_DELIVER) == 1 &&
+                gossip_addr_eq(one_effect(&o, GOSSIP_DELIVER)->addr, one_addr(2)));
     assert_true(counter_get(&o.stats.received_full) == 1 && counter_get(&o.stats.received_size_full) == damaged.n);
     (void)join();
     size_t used, seen = 0;
@@ -631,8 +635,9 @@ static void what_anybody_speaks_must_be_understood_by_all_that_live(void **state
         const char *vsn;
         enum gossip_state state;
         bool ok;
-    } cases[] = { { "\2\2\2\0\0\0", GOSSIP_ALIVE, true }, { "\3\5\3\0\0\0", GOSSIP_DEAD, true }, { "\1\1\1\0\0\0", GOSSIP_DEAD, true },
-                  { "\1\6\5\0\0\0", GOSSIP_DEAD, true },  { "\1\6\6\0\0\0", GOSSIP_DEAD, false }, { "\1\5\2\0\1\1", GOSSIP_DEAD, false } };
+    } cases[] = { { "\2\2\2\0\0\0", GOSSIP_ALIVE, true }, { "\3\5\3\0\0\0", GOSSIP_DEAD, true },
+                  { "\1\1\1\0\0\0", GOSSIP_DEAD, true },  { "\1\6\5\0\0\0", GOSSIP_DEAD, true },
+                  { "\1\6\6\0\0\0", GOSSIP_DEAD, false }, { "\1\5\2\0\1\1", GOSSIP_DEAD, false } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++, buf_reset(&b)) {
         struct msg_node n = node("a", 2, cases[i].state);
         n.vsn = str_of(cases[i].vsn, VSN_BYTES);
@@ -654,7 +659,8 @@ static void a_state_that_nears_upstreams_limit_is_told_once_and_one_beyond_it_ea
     } states[] = {
         { GOSSIP_STATE_WARN_BYTES, "Full state of 12582912 bytes nears the 20971520 that Alertmanager takes" },
         { GOSSIP_STATE_BYTES_MAX, NULL },
-        { GOSSIP_STATE_BYTES_MAX + 1, "Full state of 20971521 bytes is over what Alertmanager takes; peer falls behind: 10.0.0.2:9094" },
+        { GOSSIP_STATE_BYTES_MAX + 1,
+          "Full state of 20971521 bytes is over what Alertmanager takes; peer falls behind: 10.0.0.2:9094" },
         { GOSSIP_STATE_WARN_BYTES - 1, NULL },
         { GOSSIP_STATE_BYTES_MAX, "Full state of 20971520 bytes nears the 20971520 that Alertmanager takes" },
     };
@@ -786,8 +792,10 @@ static void a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if
             one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
         assert_int_equal(o.out.count, cases[i].answer ? 2 : 1);
         assert_int_equal(o.out.effects[o.out.count - 1].kind, GOSSIP_CLOSE);
-        assert_true(!cases[i].answer || (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK && str_eq(text, str_c(cases[i].answer))));
-        const struct counter *dropped[] = { &o.stats.streams_dropped_label, &o.stats.streams_dropped_crypt, &o.stats.streams_dropped_bad };
+        assert_true(!cases[i].answer || (msg_err_decode(str_from(wrote(false), 1), &text, &used) == MSG_OK &&
+                                         str_eq(text, str_c(cases[i].answer))));
+        const struct counter *dropped[] = { &o.stats.streams_dropped_label, &o.stats.streams_dropped_crypt,
+                                            &o.stats.streams_dropped_bad };
         for (int k = LABEL; k <= BAD; k++)
             assert_int_equal(counter_get(dropped[k]), k == cases[i].counted);
     }
@@ -797,7 +805,8 @@ static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void 
 {
     (void)state;
     struct buf packed = { 0 }, message = { 0 };
-    msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = GOSSIP_STATE_NODES_MAX, .user_state_bytes = GOSSIP_STREAM_BYTES_MAX });
+    msg_push_pull_encode(
+        &b, &(struct msg_push_pull){ .nodes = GOSSIP_STATE_NODES_MAX, .user_state_bytes = GOSSIP_STREAM_BYTES_MAX });
     one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
     assert_int_equal(o.out.count, 0);
     lzw_encode(buf_view(&b), &packed);
@@ -809,7 +818,8 @@ static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void 
         msg_user_header_encode(&b, GOSSIP_STREAM_BYTES_MAX + more);
         one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
         assert_int_equal(o.out.count, more);
-        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), (struct str){ (char[4097]){ MSG_PING, '\xc1' }, 4096 + more });
+        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2),
+                   (struct str){ (char[4097]){ MSG_PING, '\xc1' }, 4096 + more });
         assert_int_equal(o.out.count, more);
     }
     buf_deinit(&packed);

@@ -6,8 +6,10 @@ static struct one o;
 static void a_configuration_is_taken_up_to_its_bounds(void **state)
 {
     (void)state;
-    static const char *const texts[] = { "node name must be 1 to 255 bytes of UTF-8", "node meta data is longer than 512 bytes", "label is longer than 255 bytes",
-                                         "no advertise address", "intervals and timeouts of the cluster must be positive" };
+    static const char *const texts[] = { "node name must be 1 to 255 bytes of UTF-8",
+                                         "node meta data is longer than 512 bytes", "label is longer than 255 bytes",
+                                         "no advertise address",
+                                         "intervals and timeouts of the cluster must be positive" };
     static const size_t says[] = { 0, 0, 0, 1, 2, 3, 4, 4, 4, 4 };
     static const char zeros[513];
     struct gossip_config most = one_config(), v[ARRAY_LEN(says)];
@@ -51,8 +53,10 @@ static void nothing_is_taken_before_the_start_and_effects_stay_until_the_reset(v
         gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
     for (int i = 0; i < 20; i++)
         gossip_step(g, (mono_ms){ 1 }, &heard, &out);
-    assert_true(out.count == 21 && str_eq(out.effects[0].name, STR("self")) && str_eq(out.effects[0].bytes, STR(GOSSIP_META)));
-    assert_true(str_eq(out.effects[1].key, STR("k")) && out.effects[1].bytes.n == sizeof packet - 7 && out.effects[1].name.p[0] == 0);
+    assert_true(out.count == 21 && str_eq(out.effects[0].name, STR("self")) &&
+                str_eq(out.effects[0].bytes, STR(GOSSIP_META)));
+    assert_true(str_eq(out.effects[1].key, STR("k")) && out.effects[1].bytes.n == sizeof packet - 7 &&
+                out.effects[1].name.p[0] == 0);
     gossip_free(g);
     gossip_out_deinit(&out);
 }
@@ -64,7 +68,10 @@ static void an_event_logs_sixteen_lines_of_511_bytes_at_most(void **state)
     struct packet_parts parts = { 0 };
     one_new(&o);
     assert_true(gauge_get(metric_vec_gauge(o.stats.peer_info, &(struct str){ "self", 4 })) == 1);
-    msg_alive_encode(&alive, &(struct msg_alive){ .node = STR("self"), .addr = STR("\1\2\3\4"), .incarnation = 1, .vsn = { (const char *)vsn_own, VSN_BYTES } });
+    msg_alive_encode(&alive, &(struct msg_alive){ .node = STR("self"),
+                                                  .addr = STR("\1\2\3\4"),
+                                                  .incarnation = 1,
+                                                  .vsn = { (const char *)vsn_own, VSN_BYTES } });
     for (int i = 0; i <= GOSSIP_LOGS_MAX; i++)
         packet_parts_add(&parts, -1, buf_view(&alive));
     for (int i = 0; i < 2; i++) {

@@ -56,7 +56,8 @@ static void a_stream_is_whole_with_its_last_byte_in_any_wrapping(void **state)
             buf_str(&wire, buf_view(&plain));
         }
         assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_DONE);
-        assert_true(str_eq(r.body, buf_view(&plain)) && str_eq(r.nodes, buf_view(&nodes)) && str_eq(r.tail, STR("state")));
+        assert_true(str_eq(r.body, buf_view(&plain)) && str_eq(r.nodes, buf_view(&nodes)) &&
+                    str_eq(r.tail, STR("state")));
         assert_int_equal(seal_overhead(&s), (i & 1 ? 6 : 0) + (i & 2 ? 29 : 0));
         stream_reader_deinit(&r);
         gossip_keyring_free(s.keyring);
@@ -71,9 +72,13 @@ static void each_kind_of_stream_ends_where_it_says(void **state)
 {
     (void)state;
     static const struct str bodies[] = {
-        STR_INIT("\x08\x81\xaaUserMsgLen\x03one"), STR_INIT("\x08\x81\xaaUserMsgLen\x00"),
-        STR_INIT("\x06\x82\xa5Nodes\x00\xacUserStateLen\x00"), STR_INIT("\x00\x81\xa5SeqNo\x01"),
-        STR_INIT("\x02\x81\xa5SeqNo\x01"), STR_INIT("\x0d\x81\xa5" "Error\xa2no"),
+        STR_INIT("\x08\x81\xaaUserMsgLen\x03one"),
+        STR_INIT("\x08\x81\xaaUserMsgLen\x00"),
+        STR_INIT("\x06\x82\xa5Nodes\x00\xacUserStateLen\x00"),
+        STR_INIT("\x00\x81\xa5SeqNo\x01"),
+        STR_INIT("\x02\x81\xa5SeqNo\x01"),
+        STR_INIT("\x0d\x81\xa5"
+                 "Error\xa2no"),
     };
     const struct seal s = seal_of("", "");
     for (size_t i = 0; i < ARRAY_LEN(bodies); i++) {
@@ -98,10 +103,22 @@ static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
     expect_refused(&secret, STR("\x0a\x02\x80\x00\x01"), STREAM_OUTER, "Remote node state is larger than limit");
     expect_refused(&secret, STR("\x0a\0\0\0\x02xx"), STREAM_OUTER, "No installed keys could decrypt the message");
     expect_refused(&open, STR("\x09\xc1"), STREAM_OUTER, "msgpack decode error");
-    expect_refused(&open, STR("\x09\x81\xa4" "Algo\x07"), STREAM_OUTER, "Cannot decompress unknown algorithm 7");
-    expect_refused(&open, STR("\x09\x81\xa3" "Buf\xa2\xff\xff"), STREAM_OUTER, "lzw: invalid code");
-    expect_refused(&open, STR("\x09\x81\xa3" "Buf\xa2\x01\x01"), STREAM_BAD, "empty message");
-    expect_refused(&open, STR("\x09\x81\xa3" "Buf\xa3\x06\x02\x02"), STREAM_BAD, "message is cut");
+    expect_refused(&open,
+                   STR("\x09\x81\xa4"
+                       "Algo\x07"),
+                   STREAM_OUTER, "Cannot decompress unknown algorithm 7");
+    expect_refused(&open,
+                   STR("\x09\x81\xa3"
+                       "Buf\xa2\xff\xff"),
+                   STREAM_OUTER, "lzw: invalid code");
+    expect_refused(&open,
+                   STR("\x09\x81\xa3"
+                       "Buf\xa2\x01\x01"),
+                   STREAM_BAD, "empty message");
+    expect_refused(&open,
+                   STR("\x09\x81\xa3"
+                       "Buf\xa3\x06\x02\x02"),
+                   STREAM_BAD, "message is cut");
     expect_refused(&open, STR("\x63"), STREAM_BAD, "unknown message type");
     expect_refused(&open, STR("\x06\xc1"), STREAM_BAD, "msgpack decode error");
     expect_refused(&open, STR("\x06\x81\xa5Nodes\x01\xc1"), STREAM_BAD, "msgpack decode error");
@@ -110,9 +127,11 @@ static void a_stream_is_refused_with_the_first_byte_that_shows_why(void **state)
     expect_refused(&open, STR("\x06\x81\xa5Nodes\xff"), STREAM_BAD, "push/pull of a size that cannot be");
     expect_refused(&open, STR("\x06\x81\xa5Nodes\xcd\x40\x01"), STREAM_BAD, "push/pull of a size that cannot be");
     expect_refused(&open, STR("\x06\x81\xacUserStateLen\xff"), STREAM_BAD, "push/pull of a size that cannot be");
-    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD, "push/pull of a size that cannot be");
+    expect_refused(&open, STR("\x06\x81\xacUserStateLen\xce\x02\x80\x00\x01"), STREAM_BAD,
+                   "push/pull of a size that cannot be");
     expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xff"), STREAM_BAD, "user message of a size that cannot be");
-    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD, "user message of a size that cannot be");
+    expect_refused(&open, STR("\x08\x81\xaaUserMsgLen\xce\x02\x80\x00\x01"), STREAM_BAD,
+                   "user message of a size that cannot be");
     gossip_keyring_free(secret.keyring);
 }
 
@@ -148,7 +167,8 @@ static void a_ping_that_is_none_after_four_kib_is_refused(void **state)
 static void a_frame_is_read_when_all_of_it_is_there_and_no_further(void **state)
 {
     (void)state;
-    const struct str stream = STR("\x08\0\0\0\x0a\x06v0.1.0"), packet = STR("\x12\0\0\0\x0a\x06v0.1.0\x10\x01\x1a\x01x\x22\x03msg");
+    const struct str stream = STR("\x08\0\0\0\x0a\x06v0.1.0"),
+                     packet = STR("\x12\0\0\0\x0a\x06v0.1.0\x10\x01\x1a\x01x\x22\x03msg");
     struct buf b = { 0 };
     struct tls_frame f;
     const char *why;
@@ -159,7 +179,8 @@ static void a_frame_is_read_when_all_of_it_is_there_and_no_further(void **state)
     assert_true(str_starts(buf_view(&b), packet) && str_starts(str_from(buf_view(&b), packet.n), stream));
     assert_true(str_eq(str_from(buf_view(&b), packet.n + stream.n), packet));
     for (size_t n = 0; n <= b.n; n++) {
-        assert_int_equal(tls_frame_read(str_of(b.p, n), &f, &used, &why), n < packet.n ? TLS_FRAME_MORE : TLS_FRAME_PACKET);
+        assert_int_equal(tls_frame_read(str_of(b.p, n), &f, &used, &why),
+                         n < packet.n ? TLS_FRAME_MORE : TLS_FRAME_PACKET);
         assert_true(n < packet.n || (used == packet.n && str_eq(f.from, STR("x")) && str_eq(f.msg, STR("msg"))));
     }
     assert_int_equal(tls_frame_read(str_from(buf_view(&b), packet.n), &f, &used, &why), TLS_FRAME_STREAM);

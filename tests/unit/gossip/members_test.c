@@ -440,13 +440,14 @@ static void a_tocsin_is_known_by_the_first_three_bytes_of_its_meta(void **state)
     static const struct {
         struct str meta;
         bool tocsin;
-    } cases[] = { { STR_INIT("tc\2more"), true }, { STR_INIT("tc"), false }, { STR_INIT("tc\1"), true }, { STR_INIT("tc\0"), false },
-                  { STR_INIT("tx\1"), false },    { STR_INIT(""), false } };
+    } cases[] = { { STR_INIT("tc\2more"), true }, { STR_INIT("tc"), false },   { STR_INIT("tc\1"), true },
+                  { STR_INIT("tc\0"), false },    { STR_INIT("tx\1"), false }, { STR_INIT(""), false } };
     one_alive(&o, "a", 2, 1);
     for (uint32_t i = 0; i < ARRAY_LEN(cases); i++) {
         one_alive_full(&o, STR("a"), one_addr(2), 2 + i, cases[i].meta, (struct str){ NULL, 0 });
         const struct gossip_effect *e = one_effect(&o, GOSSIP_MEMBER_UPDATED);
-        assert_true(e->tocsin == cases[i].tocsin && str_eq(e->bytes, cases[i].meta) && gossip_addr_eq(e->addr, one_addr(2)) && !e->is_self);
+        assert_true(e->tocsin == cases[i].tocsin && str_eq(e->bytes, cases[i].meta) &&
+                    gossip_addr_eq(e->addr, one_addr(2)) && !e->is_self);
     }
     one_alive(&o, "a", 2, 99);
     assert_int_equal(o.out.count, 0);
@@ -459,11 +460,16 @@ static void what_is_said_of_this_node_is_refuted_unless_it_is_true_or_old(void *
         uint32_t incarnation;
         const char *meta, *vsn;
         uint32_t then;
-    } cases[] = { { 1, GOSSIP_META, NULL, 1 }, { 1, "", NULL, 2 }, { 1, "", NULL, 2 }, { 2, GOSSIP_META, "\1\4\2\0\0\0", 3 },
-                  { 7, GOSSIP_META, NULL, 8 }, { 9 + GOSSIP_INCARNATIONS_MAX, "", NULL, 8 },
+    } cases[] = { { 1, GOSSIP_META, NULL, 1 },
+                  { 1, "", NULL, 2 },
+                  { 1, "", NULL, 2 },
+                  { 2, GOSSIP_META, "\1\4\2\0\0\0", 3 },
+                  { 7, GOSSIP_META, NULL, 8 },
+                  { 9 + GOSSIP_INCARNATIONS_MAX, "", NULL, 8 },
                   { 8 + GOSSIP_INCARNATIONS_MAX, "", NULL, 9 + GOSSIP_INCARNATIONS_MAX } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        one_alive_full(&o, STR("self"), one_addr(1), cases[i].incarnation, str_c(cases[i].meta), (struct str){ cases[i].vsn, VSN_BYTES });
+        one_alive_full(&o, STR("self"), one_addr(1), cases[i].incarnation, str_c(cases[i].meta),
+                       (struct str){ cases[i].vsn, VSN_BYTES });
         assert_int_equal(incarnation_of("self"), cases[i].then);
     }
     assert_true(gauge_get(&o.stats.health_score) == 4);

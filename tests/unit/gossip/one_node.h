@@ -265,7 +265,8 @@ UNUSED static void one_crowd(struct one *o, unsigned from, unsigned count, bool 
     for (unsigned i = from; i < from + count; i++) {
         char name[16];
         snprintf(name, sizeof name, "n%u", i);
-        one_alive_full(o, str_c(name), one_addr(100 + i), 1, tocsin ? STR(GOSSIP_META) : STR_EMPTY, (struct str){ NULL, 0 });
+        one_alive_full(o, str_c(name), one_addr(100 + i), 1, tocsin ? STR(GOSSIP_META) : STR_EMPTY,
+                       (struct str){ NULL, 0 });
     }
 }
 

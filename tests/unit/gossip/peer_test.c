@@ -524,8 +524,10 @@ static void addresses_get_the_port_of_their_name_and_are_bounded_as_are_joins(vo
     begin((const char *[]){ "a:65535", "b:2" }, 2);
     const uint64_t tag = first(PEER_RESOLVE)->tag;
     resolved(tag + 1, true, 1, 2u);
-    step(&(struct peer_event){ .kind = PEER_RESOLVED, .tag = tag, .ok = true, .addrs = addrs, .addrs_count = ARRAY_LEN(addrs) });
-    assert_true(count(PEER_JOIN) == 256 && first(PEER_JOIN)->addr.port == 65535 && gauge_get(&stats.failed_peers) == PEER_ADDRS_MAX + 1);
+    step(&(struct peer_event){
+        .kind = PEER_RESOLVED, .tag = tag, .ok = true, .addrs = addrs, .addrs_count = ARRAY_LEN(addrs) });
+    assert_true(count(PEER_JOIN) == 256 && first(PEER_JOIN)->addr.port == 65535 &&
+                gauge_get(&stats.failed_peers) == PEER_ADDRS_MAX + 1);
     for (uint64_t i = 0; i < 256; i++)
         join_result(tag + 2 + i, false);
     assert_int_equal(pass(10000, PEER_JOIN), 128);
@@ -559,7 +561,8 @@ static void intervals_of_zero_switch_their_tasks_off(void **state)
 {
     (void)state;
     struct err err;
-    p = peer_new(&(struct peer_config){ .name = STR("m"), .gossip_interval_ms = 200, .settle_timeout_ms = 500 }, &stats, &err);
+    p = peer_new(&(struct peer_config){ .name = STR("m"), .gossip_interval_ms = 200, .settle_timeout_ms = 500 }, &stats,
+                 &err);
     step(&(struct peer_event){ .kind = PEER_START });
     wake_after(500);
     expect_log(LOG_INFO, "gossip not settled but continuing anyway elapsed=0.500s");
@@ -584,7 +587,10 @@ static void turns_are_in_the_order_of_names_with_64_ghosts_at_most(void **state)
     member(PEER_MEMBER_JOINED, "z0", 201);
     expect_log(LOG_INFO, "z0 is back");
     for (int i = 0; i < 100; i++) /* lines stay until the reset */
-        peer_step(p, now, &(struct peer_event){ .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED, .name = STR("x"), .addr = addr(9) }, &out);
+        peer_step(p, now,
+                  &(struct peer_event){
+                      .kind = i % 2 ? PEER_MEMBER_LEFT : PEER_MEMBER_JOINED, .name = STR("x"), .addr = addr(9) },
+                  &out);
     expect_log(LOG_INFO, "z0 is back");
 }
 

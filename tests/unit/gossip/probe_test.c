@@ -377,7 +377,9 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
     static const struct {
         const char *vsn; /* of the two others */
         unsigned nacks, health;
-    } cases[] = { { "\1\4\2\0\0\0", 0, 2 }, { "\1\4\2\0\0\0", 2, 0 }, { "\1\4\2\0\0\0", 3, 0 }, { "\1\3\2\0\0\0", 1, 1 } };
+    } cases[] = {
+        { "\1\4\2\0\0\0", 0, 2 }, { "\1\4\2\0\0\0", 2, 0 }, { "\1\4\2\0\0\0", 3, 0 }, { "\1\3\2\0\0\0", 1, 1 }
+    };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++, one_free(&o), one_new(&o)) {
         one_alive(&o, "a", 2, 1);
         const uint32_t seq = until_ping();
@@ -437,8 +439,9 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
         one_forget(&o);
         one_pass(&o, 500);
-        one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN, wrong ? "Suspect a has failed, no acks received"
-                                                              : "Was able to connect to a over TCP but UDP probes failed, network may be misconfigured");
+        one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN,
+                       wrong ? "Suspect a has failed, no acks received"
+                             : "Was able to connect to a over TCP but UDP probes failed, network may be misconfigured");
         stream_reader_deinit(&r);
         buf_deinit(&b);
     }
@@ -448,7 +451,8 @@ static void who_is_too_old_for_it_gets_no_tcp_ping(void **state)
 {
     (void)state;
     for (char max = 2; max <= 3; max++, one_free(&o), one_new(&o)) {
-        one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY, (struct str){ (char[]){ 1, max, 2, 0, 0, 0 }, VSN_BYTES });
+        one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY,
+                       (struct str){ (char[]){ 1, max, 2, 0, 0, 0 }, VSN_BYTES });
         (void)until_ping();
         one_pass(&o, 500);
         assert_int_equal(one_effects(&o, GOSSIP_DIAL), max == 3);
@@ -482,7 +486,8 @@ static void answers_carry_news_only_to_the_senders_host_or_a_member(void **state
         const struct gossip_addr source = one_addr(sources[i].host);
         one_alive(&o, "a", 2, 1 + (uint32_t)i);
         one_forget(&o);
-        ping_from(one_addr(3), (struct msg_ping){ .source_addr = { (const char *)source.ip, 4 }, .source_port = sources[i].port });
+        ping_from(one_addr(3),
+                  (struct msg_ping){ .source_addr = { (const char *)source.ip, 4 }, .source_port = sources[i].port });
         assert_true(one_sent(&o, MSG_ACK) == 1 && (one_sent(&o, MSG_ALIVE) > 0) == sources[i].news);
     }
     one_forget(&o);

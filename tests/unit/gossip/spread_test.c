@@ -547,7 +547,8 @@ static void a_tick_has_four_packets_for_a_member_and_for_who_failed_thirty_secon
     one_pass(&o, 1);
     assert_true(o.packets_count == GOSSIP_TICK_PACKETS && sent_to(4, MSG_USER) == 2 * GOSSIP_TICK_PACKETS);
     broadcast(STR("tocsin.x"), STR("y"));
-    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 5000) });
+    one_step(&o, &(struct gossip_event){
+                     .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 5000) });
     assert_int_equal(o.out.count, 0); /* but no stream */
     one_pass(&o, 1000);
     assert_int_equal(o.packets_count, GOSSIP_TICK_PACKETS + 1);
@@ -558,7 +559,8 @@ static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for
     (void)state;
     static const struct {
         size_t records, bytes, packets, streams;
-    } cases[] = { { 2, 688, 1, 0 }, { 2, 689, 2, 0 }, { 127, 1, 1, 0 }, { 128, 1, 2, 0 }, { 8, 656, 4, 0 }, { 8, 657, 0, 1 } };
+    } cases[] = { { 2, 688, 1, 0 }, { 2, 689, 2, 0 }, { 127, 1, 1, 0 },
+                  { 128, 1, 2, 0 }, { 8, 656, 4, 0 }, { 8, 657, 0, 1 } };
     one_alive(&o, "a", 2, 1);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         settle();
@@ -609,7 +611,9 @@ static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
     (void)state;
     one_tocsin(&o, "t", 4);
     for (size_t more = 0; more < 2; more++) {
-        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 1384 + more) });
+        one_step(
+            &o, &(struct gossip_event){
+                    .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 1384 + more) });
         assert_true(o.out.count == 1 && o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
         broadcast(STR("tocsin.x"), record('x', 1382 + more));
         assert_true(o.out.count == 1 && o.out.effects[0].kind == (more ? GOSSIP_DIAL : GOSSIP_SEND_PACKET));
@@ -630,8 +634,11 @@ static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without
         enum gossip_event_kind kind;
         const char *bytes;
         bool sent;
-    } ends[] = { { true, GOSSIP_STREAM_CLOSED, "", true },  { true, GOSSIP_STREAM_CLOSED, "reset", false }, { false, GOSSIP_STREAM_CLOSED, "", false },
-                 { true, GOSSIP_STREAM_BYTES, "x", false }, { false, GOSSIP_STREAM_EOF, "", false } };
+    } ends[] = { { true, GOSSIP_STREAM_CLOSED, "", true },
+                 { true, GOSSIP_STREAM_CLOSED, "reset", false },
+                 { false, GOSSIP_STREAM_CLOSED, "", false },
+                 { true, GOSSIP_STREAM_BYTES, "x", false },
+                 { false, GOSSIP_STREAM_EOF, "", false } };
     for (size_t i = 0; i < ARRAY_LEN(ends); i++, stop(NULL), start(NULL)) {
         one_alive(&o, "a", 2, 1);
         broadcast(STR("sil"), record('r', 800));
@@ -641,8 +648,10 @@ static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without
             one_pass(&o, 1000);
         }
         one_stream(&o, ends[i].kind, 1, str_c(ends[i].bytes));
-        assert_true(by_key(o.stats.oversized_sent) == ends[i].sent && by_key(o.stats.oversized_failed) == !ends[i].sent);
-        assert_int_equal(metric_vec_histogram(o.stats.oversize_seconds, &(struct str){ "sil", 3 })->buckets[10], ends[i].sent); /* 10 s */
+        assert_true(by_key(o.stats.oversized_sent) == ends[i].sent &&
+                    by_key(o.stats.oversized_failed) == !ends[i].sent);
+        assert_int_equal(metric_vec_histogram(o.stats.oversize_seconds, &(struct str){ "sil", 3 })->buckets[10],
+                         ends[i].sent); /* 10 s */
     }
 }
 
@@ -653,13 +662,16 @@ static void two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_dow
     one_tocsin(&o, "t", 4);
     one_pass(&o, 2000);
     for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + GOSSIP_OUTBOX_MAX + 1; i++) {
-        struct gossip_event ev = { .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 2000 + i) };
+        struct gossip_event ev = {
+            .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = record('x', 2000 + i)
+        };
         one_step(&o, &ev);
         if (i != GOSSIP_OUTBOX_STREAMS - 2 && i != GOSSIP_OUTBOX_STREAMS - 1)
             continue;
         broadcast(STR("tocsin.y"), STR("leaves at once"));
         broadcast(STR("tocsin.y"), STR("waits"));
-        assert_int_equal(gossip_deadline(o.g).ms - o.now.ms, i == GOSSIP_OUTBOX_STREAMS - 1 ? GOSSIP_FLUSH_SLOW_MS : GOSSIP_FLUSH_GAP_MS);
+        assert_int_equal(gossip_deadline(o.g).ms - o.now.ms,
+                         i == GOSSIP_OUTBOX_STREAMS - 1 ? GOSSIP_FLUSH_SLOW_MS : GOSSIP_FLUSH_GAP_MS);
         one_pass(&o, 500);
     }
     broadcast(STR("sil"), record('r', 800));
@@ -682,12 +694,14 @@ static void a_member_for_whom_no_stream_was_left_gets_the_next_that_ends(void **
 static void every_message_that_does_not_decode_is_counted(void **state)
 {
     (void)state;
-    static const struct str bad[] = { STR_INIT(""),       STR_INIT("\0\xc1"), STR_INIT("\1\xc1"), STR_INIT("\2\xc1"),  STR_INIT("\3\xc1"),
-                                      STR_INIT("\4\xc1"), STR_INIT("\5\xc1"), STR_INIT("\6\x80"), STR_INIT("\x0b\xc1"), STR_INIT("\x08\x08\1"),
-                                      STR_INIT("\7\1"),   STR_INIT("\x0c\0\0\0\0\2\x80") };
+    static const struct str bad[] = { STR_INIT(""),           STR_INIT("\0\xc1"), STR_INIT("\1\xc1"),
+                                      STR_INIT("\2\xc1"),     STR_INIT("\3\xc1"), STR_INIT("\4\xc1"),
+                                      STR_INIT("\5\xc1"),     STR_INIT("\6\x80"), STR_INIT("\x0b\xc1"),
+                                      STR_INIT("\x08\x08\1"), STR_INIT("\7\1"),   STR_INIT("\x0c\0\0\0\0\2\x80") };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         one_packet(&o, one_addr(2), bad[i]);
-        assert_true(counter_get(&o.stats.packets_dropped_bad) == i + 1 && counter_get(&o.stats.packets_received) == i + 1 && o.out.count == 0);
+        assert_true(counter_get(&o.stats.packets_dropped_bad) == i + 1 &&
+                    counter_get(&o.stats.packets_received) == i + 1 && o.out.count == 0);
     }
     for (const char *type = "\0\1\2\3\4\5\x0b", *end = type + 7; type < end; type++)
         one_packet(&o, one_addr(2), (struct str){ (char[]){ *type, '\x80' }, 2 });

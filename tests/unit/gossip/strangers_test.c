@@ -199,7 +199,8 @@ static void an_old_address_is_asked_three_times_however_often_the_move_is_told(v
     one_alive(&o, "b", 7, 3);
     one_pass(&o, 1499);
     assert_int_equal(one_sent(&o, MSG_PING), 3);
-    assert_true(gossip_addr_eq(one_sent_first(&o, MSG_PING)->to, one_addr(5)) && one_node_state(&o, "b") == GOSSIP_GONE);
+    assert_true(gossip_addr_eq(one_sent_first(&o, MSG_PING)->to, one_addr(5)) &&
+                one_node_state(&o, "b") == GOSSIP_GONE);
     one_pass(&o, 1);
     assert_true(gossip_addr_eq(address_of("b"), one_addr(6)));
     assert_true(answer("b")); /* too late */
@@ -216,8 +217,10 @@ static void who_knows_nobody_believes_the_member_that_it_joins(void **state)
         one_state(&o, id, STR_EMPTY);
         msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = 10 });
         for (unsigned i = 0; i < 10; i++)
-            msg_node_encode(&b, &(struct msg_node){ .name = { (char[]){ (char)('a' + round), (char)('a' + i) }, 2 }, .addr = STR("\1\2\3\4"),
-                                                    .incarnation = 1, .vsn = { (const char *)vsn_own, VSN_BYTES } });
+            msg_node_encode(&b, &(struct msg_node){ .name = { (char[]){ (char)('a' + round), (char)('a' + i) }, 2 },
+                                                    .addr = STR("\1\2\3\4"),
+                                                    .incarnation = 1,
+                                                    .vsn = { (const char *)vsn_own, VSN_BYTES } });
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
         assert_int_equal(gossip_nodes_count(o.g), 11 + round * AT_WORD);
     }
@@ -234,10 +237,13 @@ int main(void)
         cmocka_unit_test_setup_teardown(who_still_answers_has_not_moved, start, stop),
         cmocka_unit_test_setup_teardown(who_has_left_may_come_back_elsewhere, start, stop),
         cmocka_unit_test_setup_teardown(an_answer_without_a_number_is_none_for_who_was_not_asked_yet, start, stop),
-        cmocka_unit_test_setup_teardown(one_more_is_taken_at_its_word_each_ten_seconds_and_none_are_saved_up, start, stop),
-        cmocka_unit_test_setup_teardown(strangers_are_asked_each_ten_milliseconds_and_again_after_five_seconds, start, stop),
+        cmocka_unit_test_setup_teardown(one_more_is_taken_at_its_word_each_ten_seconds_and_none_are_saved_up, start,
+                                        stop),
+        cmocka_unit_test_setup_teardown(strangers_are_asked_each_ten_milliseconds_and_again_after_five_seconds, start,
+                                        stop),
         cmocka_unit_test_setup_teardown(who_waits_longest_gives_its_place_and_may_ask_again, start, stop),
-        cmocka_unit_test_setup_teardown(an_old_address_is_asked_three_times_however_often_the_move_is_told, start, stop),
+        cmocka_unit_test_setup_teardown(an_old_address_is_asked_three_times_however_often_the_move_is_told, start,
+                                        stop),
         cmocka_unit_test_setup_teardown(who_knows_nobody_believes_the_member_that_it_joins, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -332,24 +332,39 @@ static const char *order(struct world *w)
 /* One that takes so much of a block, for times below 64 and at least 16 KiB. */
 static void add_sized(struct world *w, enum history_kind kind, int n, int bytes)
 {
-    history_add(w->h, &(struct history_event){ .kind = kind, .at = n, .count = (uint64_t)n, .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
+    history_add(w->h, &(struct history_event){ .kind = kind,
+                                               .at = n,
+                                               .count = (uint64_t)n,
+                                               .text = arena_printf(&w->arena, "%*s", bytes - 14, "") });
 }
 
 static void write_one(struct world *w, enum history_kind kind, wall_ms at, int n, const char *node)
 {
-    history_write(&w->bytes, &(struct history_event){ .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
+    history_write(&w->bytes,
+                  &(struct history_event){ .kind = kind, .at = at, .count = (uint64_t)n, .node = str_c(node) });
 }
 
 static void an_event_is_these_bytes_and_any_less_is_none(void **state)
 {
     (void)state;
-    static const char whole[] = "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02\x09\0\0\0\0\0\0\x01\x02\x01";
+    static const char whole[] =
+        "\x1f\x02\x0e\x03\xfa\x01\x01g\x01r\x01t\x01\x01k\x01v\x01n\x01\x02\x09\0\0\0\0\0\0\x01\x02\x01";
     struct world w;
     struct buf list = { 0 };
     begin(&w, 0);
     history_list_add(&list, 0x102, true);
-    history_write(&w.bytes, &(struct history_event){ HISTORY_SENT, 7, { &(struct label){ STR("k"), STR("v") }, 1 }, STR("g"), STR("r"), STR("t"),
-                                                     STR("n"), 3, 0.25, 1, 2, buf_view(&list) });
+    history_write(&w.bytes, &(struct history_event){ HISTORY_SENT,
+                                                     7,
+                                                     { &(struct label){ STR("k"), STR("v") }, 1 },
+                                                     STR("g"),
+                                                     STR("r"),
+                                                     STR("t"),
+                                                     STR("n"),
+                                                     3,
+                                                     0.25,
+                                                     1,
+                                                     2,
+                                                     buf_view(&list) });
     assert_int_equal(w.bytes.n, sizeof whole - 1);
     assert_memory_equal(w.bytes.p + 1, whole + 1, sizeof whole - 2);
     for (size_t n = 1; n < w.bytes.n; n++) { /* older versions ended behind the labels, or the node */
@@ -357,7 +372,8 @@ static void an_event_is_these_bytes_and_any_less_is_none(void **state)
         assert_int_equal(history_restore(w.h, str_of(w.bytes.p, n + 1)), n == 16 || n == 18 || n == 30 ? n + 1 : 0);
     }
     const struct history_event e = newest(&w);
-    assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 && e.cut == 2 && history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
+    assert_true(str_eq(e.group, STR("g")) && str_eq(e.node, STR("n")) && e.resolved == 1 && e.cut == 2 &&
+                history_part_of(&e, 0x102) == HISTORY_PART_RESOLVED);
     w.bytes.p[20] = 3; /* all are cut */
     assert_int_equal(history_restore(w.h, buf_view(&w.bytes)), w.bytes.n);
     const struct history_event cut = newest(&w);
@@ -375,12 +391,17 @@ static void texts_are_cut_at_64_kib_and_an_event_that_no_block_holds_is_left_out
     struct world w;
     begin(&w, 0);
     assert_false(history_has_news(w.h));
-    history_add(w.h, &(struct history_event){ .kind = HISTORY_SENT, .count = 1, .seconds = -1, .group = arena_printf(&w.arena, "%60000s", ""),
-                                              .receiver = arena_printf(&w.arena, "%9000s", ""), .text = STR("gone") });
+    history_add(w.h, &(struct history_event){ .kind = HISTORY_SENT,
+                                              .count = 1,
+                                              .seconds = -1,
+                                              .group = arena_printf(&w.arena, "%60000s", ""),
+                                              .receiver = arena_printf(&w.arena, "%9000s", ""),
+                                              .text = STR("gone") });
     const struct history_event e = newest(&w);
     assert_true(e.group.n == 60000 && e.receiver.n == 65536 - 60007 && e.text.n == 0 && e.seconds == 0);
     for (size_t n = 2; n <= 3; n++)
-        history_add(w.h, &(struct history_event){ .count = n, .labels = { many, (BLOCK_BYTES - 14) / 2 }, .text = str_of("x", n - 2) });
+        history_add(w.h, &(struct history_event){
+                             .count = n, .labels = { many, (BLOCK_BYTES - 14) / 2 }, .text = str_of("x", n - 2) });
     assert_string_equal(order(&w), "12");
     assert_true(history_has_news(w.h));
     history_take(w.h, &w.bytes);
@@ -411,8 +432,9 @@ static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_thi
     static const struct {
         enum history_kind kind;
         int bytes;
-    } events[] = { { HISTORY_SENT, 60000 }, { HISTORY_CHANGED, 32768 }, { HISTORY_CHANGED, 32769 }, { HISTORY_CHANGED, 32768 }, { HISTORY_DUE, 65536 },
-                   { HISTORY_SENT, 60000 }, { HISTORY_DUE, 20001 },     { HISTORY_DUE, 20000 } };
+    } events[] = { { HISTORY_SENT, 60000 },    { HISTORY_CHANGED, 32768 }, { HISTORY_CHANGED, 32769 },
+                   { HISTORY_CHANGED, 32768 }, { HISTORY_DUE, 65536 },     { HISTORY_SENT, 60000 },
+                   { HISTORY_DUE, 20001 },     { HISTORY_DUE, 20000 } };
     struct world w;
     begin(&w, 0);
     for (size_t i = 0; i < ARRAY_LEN(events); i++)
@@ -424,7 +446,8 @@ static void changes_have_half_a_block_of_credit_groups_all_and_others_earn_a_thi
 static void an_alert_is_muted_until_it_ends_and_has_five_versions_of_annotations(void **state)
 {
     (void)state;
-    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING, HISTORY_MUTED, HISTORY_FIRING, HISTORY_MUTED, HISTORY_RESOLVED, HISTORY_MUTED };
+    static const enum history_kind said[] = { HISTORY_RESOLVED, HISTORY_FIRING,   HISTORY_MUTED, HISTORY_FIRING,
+                                              HISTORY_MUTED,    HISTORY_RESOLVED, HISTORY_MUTED };
     const struct labels labels = { &(struct label){ STR("a"), STR("b") }, 1 };
     const fingerprint fp = labels_fingerprint(labels);
     struct world w, again;
@@ -526,7 +549,8 @@ static void questions_look_at_twenty_thousand_events_and_answers_have_256_kib(vo
     wall_ms since;
     begin(&w, 0);
     for (int i = 1; i <= 20001; i++)
-        history_add(w.h, &(struct history_event){ .at = i, .node = i <= 2 ? STR("a") : STR("b"), .text = STR("0123456789") });
+        history_add(
+            w.h, &(struct history_event){ .at = i, .node = i <= 2 ? STR("a") : STR("b"), .text = STR("0123456789") });
     history_known(w.h, &(struct str){ "c", 1 }, 1, &since);
     assert_int_equal(since, 2);
     history_tell(w.h, STR("a"), 0, &w.bytes);

@@ -213,8 +213,11 @@ static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule
     fingerprint by;
     begin(&w, true);
     inhibitor_free(w.in);
-    const struct inhibit_rule rules[] = { { STR("never"), { w.target, 1 }, { w.source, 1 }, (struct str[]){ STR("cluster"), STR("alertname") }, 2 },
-                                          w.rule, { STR("anywhere"), { w.source, 1 }, { w.target, 1 }, NULL, 0 } };
+    const struct inhibit_rule rules[] = {
+        { STR("never"), { w.target, 1 }, { w.source, 1 }, (struct str[]){ STR("cluster"), STR("alertname") }, 2 },
+        w.rule,
+        { STR("anywhere"), { w.source, 1 }, { w.target, 1 }, NULL, 0 }
+    };
     w.in = inhibitor_new(rules, 3, w.alerts);
     struct alert_slot *here = put(&w, "t", "", "1", "a", 900, 0), *there = put(&w, "t", "", "1", "b", 900, 0);
     assert_null(inhibitor_rule(w.in, at(1), here));

@@ -707,7 +707,8 @@ static void bounds_hold_to_the_byte(void **state)
 {
     struct journal_stats stats;
     struct err err;
-    struct journal *j = open_plain(*state, (struct journal_options){ .buffer_bytes_max = 51, .segment_bytes_max = 20 }, NULL);
+    struct journal *j =
+        open_plain(*state, (struct journal_options){ .buffer_bytes_max = 51, .segment_bytes_max = 20 }, NULL);
     append(j, 1, "twelve bytes"); /* more than a segment has room for, and alone in one */
     append(j, 1, "a");
     append(j, 1, "b");
@@ -726,7 +727,8 @@ static void bounds_hold_to_the_byte(void **state)
 
 static void only_canonical_names_are_segments(void **state)
 {
-    static const char *const others[] = { "data/journal.07", "data/journal.", "data/journal.7x", "data/journalx7", "data/journal.18446744073709551615" };
+    static const char *const others[] = { "data/journal.07", "data/journal.", "data/journal.7x", "data/journalx7",
+                                          "data/journal.18446744073709551615" };
     struct journal_stats stats;
     struct err err;
     for (size_t i = 0; i < ARRAY_LEN(others); i++)

@@ -183,7 +183,8 @@ static void a_sync_that_fails_is_trouble_until_a_snapshot_has_everything(void **
     forget(&w);
     memfs_set_faults(w.disk, &(struct memfs_faults){ .fail_sync_at = 1 });
     run(&w, 10000, true);
-    EXPECT(&w, "@1000 sync; " FAILED "journal: sync: input/output error; @2000 commit(trial); @3000 commit(trial); " WELL "0; snapshot");
+    EXPECT(&w, "@1000 sync; " FAILED
+               "journal: sync: input/output error; @2000 commit(trial); @3000 commit(trial); " WELL "0; snapshot");
     memfs_crash(w.disk, NULL);
     restart(&w, 0);
     assert_int_equal(alerts_count(&w), 1);
@@ -202,7 +203,8 @@ static void nobody_waits_longer_than_four_seconds_for_a_disk_that_hangs(void **s
     ask_silence(&w, STR_EMPTY, 0);
     forget(&w);
     run(&w, 3501, false);
-    EXPECT(&w, "@1000 " STALLS "1; @4000 refused: the disk has not answered for 4 s; ok; refused: the disk has not answered for 4 s");
+    EXPECT(&w, "@1000 " STALLS
+               "1; @4000 refused: the disk has not answered for 4 s; ok; refused: the disk has not answered for 4 s");
     assert_int_equal(q->err.code, ERR_IO);
     expect_trouble(&w, "the disk does not answer");
     assert_true(stalled_seconds(&w) == 4.5);
@@ -282,7 +284,8 @@ static void who_waits_behind_another_command_counts_from_when_it_asked(void **st
     run_job(&w);
     forget(&w);
     run(&w, 4000, false);
-    EXPECT(&w, "@1900 " STALLS "1; @4150 refused: the disk has not answered for 3 s; refused: the disk does not answer");
+    EXPECT(&w,
+           "@1900 " STALLS "1; @4150 refused: the disk has not answered for 3 s; refused: the disk does not answer");
     end(&w);
 }
 
@@ -408,7 +411,7 @@ static void a_folder_that_somebody_touched_is_filled_again(void **state)
     (void)state;
     for (int cut = 0; cut < 2; cut++) {
         struct world w;
-            struct err err = { 0 };
+        struct err err = { 0 };
         begin(&w);
         ask_silence(&w, STR_EMPTY, 0);
         run_job(&w);

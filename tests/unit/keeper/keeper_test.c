@@ -220,7 +220,8 @@ static void an_end_is_newer_than_what_a_clock_that_is_ahead_wrote(void **state)
         merge_alert(&w, copy);
         peer_says(&w, 1, 0);
         assert_int_equal(firing(&w), 0);
-        assert_int_equal(wire_time_sub_ns(slot_of(&w, "0")->updated_at, now(&w).wall), ahead_ms < 0 ? 0 : ahead_ms * 1000000 + 1);
+        assert_int_equal(wire_time_sub_ns(slot_of(&w, "0")->updated_at, now(&w).wall),
+                         ahead_ms < 0 ? 0 : ahead_ms * 1000000 + 1);
         end(&w);
     }
 }

@@ -123,7 +123,8 @@ static void claims_go_to_the_dispatcher_as_far_as_they_can_be_read(void **state)
     configure(&w, 2);
     const struct counter *heard = &dispatch_notify_stats(keeper_dispatch(w.k))->claims_heard;
     for (uint64_t key = 1; key <= 3; key++)
-        assert_true(claim_batch_add(&batch, &(struct claim_message){ .kind = CLAIM_FAIL, .key = key, .holder = STR("b") }));
+        assert_true(
+            claim_batch_add(&batch, &(struct claim_message){ .kind = CLAIM_FAIL, .key = key, .holder = STR("b") }));
     hear(&w, "other", buf_view(&batch.bytes));
     hear(&w, CLAIMS_MESH_KEY, buf_view(&batch.bytes));
     assert_int_equal(counter_get(heard), 3);
@@ -160,7 +161,8 @@ static void every_kind_of_record_tells_of_a_clock_that_is_five_seconds_ahead(voi
             if (kind == 0)
                 merge_alert(&w, spec);
             else
-                hear(&w, kind == 1 ? "sil" : "nfl", kind == 1 ? peer_silences(&w, 1, ahead_ms, 60000, 1) : peer_entries(&w, 0, 1, ahead_ms));
+                hear(&w, kind == 1 ? "sil" : "nfl",
+                     kind == 1 ? peer_silences(&w, 1, ahead_ms, 60000, 1) : peer_entries(&w, 0, 1, ahead_ms));
             assert_true(ahead_seconds(&w) == (ahead_ms == KEEPER_SKEW_MS ? 5 : 0));
             assert_int_equal(str_contains(buf_view(&w.trace), STR(AHEAD "5")), ahead_ms == KEEPER_SKEW_MS);
         }
@@ -182,7 +184,8 @@ static void a_clock_that_is_ahead_is_told_once_and_forgotten_ten_minutes_after_i
     hear(&w, "nfl", peer_entries(&w, 2, 1, 6000));
     assert_true(ahead_seconds(&w) == 9);
     run(&w, 700000, true);
-    EXPECT(&w, "@0 " AHEAD "7.5; write(nflog); @1000 sync; @2000 write(nflog); @3000 sync; @4000 write(nflog); @5000 sync; @604000 " AGREE);
+    EXPECT(&w, "@0 " AHEAD "7.5; write(nflog); @1000 sync; @2000 write(nflog); @3000 sync; @4000 write(nflog); @5000 "
+                           "sync; @604000 " AGREE);
     assert_true(ahead_seconds(&w) == 0);
     assert_int_equal(deadline(&w), INHIBIT_GC_INTERVAL_MS);
     end(&w);

@@ -4,7 +4,8 @@
 #include "wire/crc.h"
 
 #define LEFT_OUT "WARN A record of the journal is left out of="
-#define DAMAGED  "ERROR A snapshot is damaged; what is whole in it is in force, the rest comes from the other replicas snapshot="
+#define DAMAGED                                                                                                        \
+    "ERROR A snapshot is damaged; what is whole in it is in force, the rest comes from the other replicas snapshot="
 
 /* From the journal alone, or from the snapshot alone. */
 static void restart_from(struct world *w, bool snapshot, int64_t down_ms)
@@ -127,7 +128,8 @@ static void a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_
     start(&w);
     EXPECT(&w, "@0 " LEFT_OUT "silences err=silences: truncated message; " LEFT_OUT
                "the notification log err=notification log: truncated message; " LEFT_OUT
-               "alerts err=record of an alert: damaged, kind 127; " LEFT_OUT "alerts err=record of an alert: damaged, kind 127; "
+               "alerts err=record of an alert: damaged, kind 127; " LEFT_OUT
+               "alerts err=record of an alert: damaged, kind 127; "
                "WARN The journal was torn or damaged; a part of it is lost lost_bytes=4 records=7");
     assert_int_equal(nflog_count(keeper_nflog(w.k)), 1);
     buf_deinit(&segment);
@@ -147,8 +149,11 @@ static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(vo
         }
         memfs_put(w.disk, silences ? STR("data/silences") : STR("data/nflog"), buf_view(&file));
         start(&w);
-        EXPECT(&w, silences ? "@0 " DAMAGED "silences records=2 kept=data//silences.damaged err=silence: damaged message"
-                            : "@0 " DAMAGED "notification log records=2 kept=data//nflog.damaged err=notification log entry: damaged message");
+        EXPECT(&w,
+               silences
+                   ? "@0 " DAMAGED "silences records=2 kept=data//silences.damaged err=silence: damaged message"
+                   : "@0 " DAMAGED
+                     "notification log records=2 kept=data//nflog.damaged err=notification log entry: damaged message");
         assert_int_equal(silences ? count(&w) : nflog_count(keeper_nflog(w.k)), 2);
         assert_true(memfs_get(w.disk, silences ? STR("data/silences.damaged") : STR("data/nflog.damaged"), &kept));
         assert_true(str_eq(buf_view(&kept), buf_view(&file)));
@@ -166,7 +171,9 @@ static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **stat
     memfs_put(w.disk, STR("data/nflog"), STR("\x05\x07torn"));
     leave_room(&w, 0);
     start(&w);
-    assert_true(str_starts(buf_view(&w.trace), STR("@0 " DAMAGED "notification log records=0 kept=nowhere: write: no space left on device err=")));
+    assert_true(
+        str_starts(buf_view(&w.trace),
+                   STR("@0 " DAMAGED "notification log records=0 kept=nowhere: write: no space left on device err=")));
     end(&w);
 }
 
@@ -177,7 +184,8 @@ static void a_damaged_snapshot_of_alerts_is_left_out(void **state)
     prepare(&w);
     memfs_put(w.disk, STR("data/alerts"), STR("x"));
     start(&w);
-    EXPECT(&w, "@0 ERROR The alerts' snapshot is damaged and left out; senders will repeat what still fires err=no snapshot of alerts");
+    EXPECT(&w, "@0 ERROR The alerts' snapshot is damaged and left out; senders will repeat what still fires err=no "
+               "snapshot of alerts");
     end(&w);
 }
 
@@ -186,9 +194,11 @@ static void a_silence_that_does_not_compile_is_told_of(void **state)
     (void)state;
     struct world w;
     prepare(&w);
-    memfs_put(w.disk, STR("data/silences"), STR("\x0c\x0a\x0a\x0a\x01i\x12\x05\x08\x09\x12\x01n")); /* {id "i", {type 9, name "n"}} */
+    memfs_put(w.disk, STR("data/silences"),
+              STR("\x0c\x0a\x0a\x0a\x01i\x12\x05\x08\x09\x12\x01n")); /* {id "i", {type 9, name "n"}} */
     start(&w);
-    EXPECT(&w, "@0 ERROR Failed to compile silence matchers, it will be ignored component=silences silence_id=i err=unknown matcher type 9");
+    EXPECT(&w, "@0 ERROR Failed to compile silence matchers, it will be ignored component=silences silence_id=i "
+               "err=unknown matcher type 9");
     end(&w);
 }
 
@@ -230,7 +240,8 @@ static void a_folder_has_one_owner(void **state)
     prepare(&w);
     memfs_put(w.disk, STR("data/tocsin.lock"), STR("a process before, with a longer name\n"));
     start(&w);
-    expect_refusal(&w, ERR_CONFLICT, "storage path \"data/\" is in use by process 7 on here; each process needs one of its own");
+    expect_refusal(&w, ERR_CONFLICT,
+                   "storage path \"data/\" is in use by process 7 on here; each process needs one of its own");
     end(&w);
 }
 
@@ -243,7 +254,8 @@ static void a_full_disk_does_not_keep_it_from_starting(void **state)
     leave_room(&w, 0);
     start(&w);
     assert_true(str_contains(keeper_trouble(w.k), STR("no space left")));
-    expect_refusal(&w, ERR_CONFLICT, "storage path \"data/\" is in use by another process; each process needs one of its own");
+    expect_refusal(&w, ERR_CONFLICT,
+                   "storage path \"data/\" is in use by another process; each process needs one of its own");
     memfs_set_faults(w.disk, NULL);
     forget(&w);
     run(&w, 2500, true);
@@ -279,7 +291,8 @@ static void a_file_system_without_locks_is_used(void **state)
     prepare(&w);
     memfs_fs(w.disk)->lock = no_locks;
     start(&w);
-    EXPECT(&w, "@0 WARN The file system has no locks: nothing keeps a second process out of the storage path err=no locks available");
+    EXPECT(&w, "@0 WARN The file system has no locks: nothing keeps a second process out of the storage path err=no "
+               "locks available");
     end(&w);
 }
 

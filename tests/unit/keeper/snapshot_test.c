@@ -101,7 +101,8 @@ static void more_than_a_slice_of_everything_is_in_the_files(void **state)
     struct dispatch_view *v = dispatch_view(keeper_dispatch(w.k), now(&w).wall, true);
     assert_int_equal(v->groups_count, ALERTS);
     for (const struct dispatch_group_row *g = v->groups; g < v->groups + ALERTS; g++)
-        assert_int_equal(dispatch_next_flush(keeper_dispatch(w.k), g->route, labels_fingerprint(g->labels)).ms, START_MS + 30000);
+        assert_int_equal(dispatch_next_flush(keeper_dispatch(w.k), g->route, labels_fingerprint(g->labels)).ms,
+                         START_MS + 30000);
     dispatch_view_release(v);
     end(&w);
 }
@@ -175,8 +176,9 @@ static void a_snapshot_that_began_before_the_disk_was_well_is_made_again(void **
         if (stopping)
             keeper_stop(w.k, now(&w));
         run(&w, 1000, true);
-        EXPECT(&w, stopping ? "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0"
-                            : "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0; snapshot");
+        EXPECT(&w, stopping
+                       ? "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0"
+                       : "@5000 commit(trial); snapshot; INFO The journal is written again waiting_bytes=0; snapshot");
         end(&w);
     }
 }

@@ -30,7 +30,7 @@ struct world {
     uint64_t attempt, hear; /* the last that was asked for */
     size_t answers, broadcasts, steps;
     struct buf trace, lines; /* lines: the texts that were logged */
-    struct buf said;         /* to the peers, last */
+    struct buf said; /* to the peers, last */
     struct arena arena;
 };
 
@@ -327,7 +327,8 @@ static inline void configure(struct world *w, size_t members)
     struct dispatch_config config = { .receivers = &receivers, .resolve_timeout_ms = 300000 };
     config.routes = route_tree_new(&root, &(struct route_env){ .receivers = &receiver, .receivers_count = 1 }, &err);
     feed(w, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = &config });
-    feed(w, (struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &(struct claim_members){ pair, members, 0 }, .settled = true });
+    feed(w, (struct dispatch_event){
+                .kind = DISPATCH_PEERS, .members = &(struct claim_members){ pair, members, 0 }, .settled = true });
     route_tree_release(config.routes);
 }
 
@@ -346,8 +347,13 @@ static inline struct question *silence_of(struct world *w, struct str id, int64_
     struct question *q = arena_alloc(&w->arena, sizeof *q);
     *q = (struct question){ .matcher = { .op = MATCH_EQ, .name = STR("a"), .value = STR("b") } };
     q->set = (struct matchers){ &q->matcher, 1 };
-    q->spec = (struct silence_spec){ .id = id, .sets = &q->set, .sets_count = 1, .created_by = STR("me"), .comment = STR("c"),
-                                     .starts_at = wall_at(w->now_ms + starts_ms), .ends_at = wall_at(w->now_ms + HOUR_MS) };
+    q->spec = (struct silence_spec){ .id = id,
+                                     .sets = &q->set,
+                                     .sets_count = 1,
+                                     .created_by = STR("me"),
+                                     .comment = STR("c"),
+                                     .starts_at = wall_at(w->now_ms + starts_ms),
+                                     .ends_at = wall_at(w->now_ms + HOUR_MS) };
     q->ask = (struct keeper_ask){ .what = KEEPER_SET_SILENCE, .silence = &q->spec, .id_out = q->id };
     return q;
 }
@@ -393,8 +399,11 @@ static inline struct alert_spec *alert_of(struct world *w, const char *instance,
     const struct label labels[] = { { STR("a"), STR("b") }, { STR("instance"), str_c(instance) } };
     const int64_t at_ms = w->now_ms + ends_ms;
     struct alert_spec *spec = arena_alloc(&w->arena, sizeof *spec);
-    *spec = (struct alert_spec){ .labels = labels_copy(&w->arena, (struct labels){ labels, 2 }), .generator_url = STR_EMPTY,
-                                 .starts_at = wall_at(at_ms < 0 ? at_ms : 0), .updated_at = now(w).wall, .ends_at = wall_at(at_ms) };
+    *spec = (struct alert_spec){ .labels = labels_copy(&w->arena, (struct labels){ labels, 2 }),
+                                 .generator_url = STR_EMPTY,
+                                 .starts_at = wall_at(at_ms < 0 ? at_ms : 0),
+                                 .updated_at = now(w).wall,
+                                 .ends_at = wall_at(at_ms) };
     return spec;
 }
 
@@ -447,7 +456,8 @@ static inline void hear(struct world *w, const char *key, struct str bytes)
 }
 
 /* n silences, made by a clock that is ahead by so much. */
-static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_ms, int64_t starts_ms, size_t comment_bytes)
+static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_ms, int64_t starts_ms,
+                                       size_t comment_bytes)
 {
     struct silence_store *peer = silence_store_new(&w->options.silences);
     struct question *q = silence_of(w, STR_EMPTY, starts_ms);
@@ -456,7 +466,8 @@ static inline struct str peer_silences(struct world *w, size_t n, int64_t ahead_
     q->spec.ends_at = wire_time_add_ms(q->spec.ends_at, ahead_ms);
     for (size_t i = 0; i < n; i++) {
         struct silence_changes c;
-        assert_true(silence_store_set(peer, wall_at(w->now_ms + ahead_ms), &q->spec, &w->options.dispatch.rng, q->id, &c, &q->err));
+        assert_true(silence_store_set(peer, wall_at(w->now_ms + ahead_ms), &q->spec, &w->options.dispatch.rng, q->id,
+                                      &c, &q->err));
         silence_record_append(&records, c.v[0].silence);
         silence_changes_deinit(&c);
     }
@@ -472,7 +483,8 @@ static inline struct str peer_entries(struct world *w, size_t from, size_t n, in
     struct nflog *peer = nflog_new(RETENTION_MS);
     struct buf records = { 0 };
     for (size_t i = from; i < from + n; i++) {
-        const struct nflog_entry e = { .group_key = arena_printf(&w->arena, "%05zu", i), .receiver = { STR("r"), STR("webhook"), 0 } };
+        const struct nflog_entry e = { .group_key = arena_printf(&w->arena, "%05zu", i),
+                                       .receiver = { STR("r"), STR("webhook"), 0 } };
         nflog_log(peer, wall_at(w->now_ms + ahead_ms), &e, HOUR_MS, &records);
     }
     struct str s = arena_str(&w->arena, buf_view(&records));

@@ -82,9 +82,13 @@ static void strange_bytes_are_refused(void **state)
 {
     (void)state;
     static const struct str bad[] = {
-        STR_INIT(""), STR_INIT("\1\1a"), STR_INIT("\2\0"), STR_INIT("\2\1a\6........\1"),
+        STR_INIT(""),
+        STR_INIT("\1\1a"),
+        STR_INIT("\2\0"),
+        STR_INIT("\2\1a\6........\1"),
         STR_INIT("\2\1a\5........\1\341\324\3"), /* to wait for 60,001 ms */
-        STR_INIT("\2\1a\0........\1"), STR_INIT("\2\1a\1......."),
+        STR_INIT("\2\1a\0........\1"),
+        STR_INIT("\2\1a\1......."),
         STR_INIT("\2\1a\2........\1\0\x80\x94\xeb\xdc\3"), /* a whole second of nanoseconds */
     };
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
@@ -99,7 +103,9 @@ static void strange_bytes_are_refused(void **state)
 static void a_batch_is_these_bytes(void **state)
 {
     (void)state;
-    static const struct str want = STR_INIT("\2\6node-1" "\2\x63\0\0\0\0\0\0\0\xac\2\x80\xd0\x97\xe7\xed\x01\xff\x93\xeb\xdc\3" "\5\1\0\0\0\0\0\0\0\7\xe0\xd4\3");
+    static const struct str want = STR_INIT("\2\6node-1"
+                                            "\2\x63\0\0\0\0\0\0\0\xac\2\x80\xd0\x97\xe7\xed\x01\xff\x93\xeb\xdc\3"
+                                            "\5\1\0\0\0\0\0\0\0\7\xe0\xd4\3");
     struct claim_batch b = { 0 };
     assert_true(claim_batch_add(&b, &said[1]) && claim_batch_add(&b, &said[4]));
     assert_int_equal(b.bytes.n, want.n);

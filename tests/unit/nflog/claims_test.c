@@ -96,7 +96,9 @@ static void claims_are_bounded_and_forgotten(void **state)
 static void who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry(void **state)
 {
     (void)state;
-    const struct claim_message busy = { .kind = CLAIM_BUSY, .key = KEY, .holder = STR("c"), .serial = 9, .wait_ms = 5000 };
+    const struct claim_message busy = {
+        .kind = CLAIM_BUSY, .key = KEY, .holder = STR("c"), .serial = 9, .wait_ms = 5000
+    };
     for (int logged = 0; logged < 2; logged++) {
         struct claims *c = claims_new();
         assert_true(lend(c, start, "b", 5));

@@ -296,14 +296,26 @@ static void expect_bytes(struct buf *got, struct str want)
 static void an_entry_is_written_as_upstream_writes_it(void **state)
 {
     (void)state;
-    const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 }, { STR("i"), NFLOG_INT, STR_EMPTY, 3, 0 }, { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 2 } };
+    const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 },
+                                        { STR("i"), NFLOG_INT, STR_EMPTY, 3, 0 },
+                                        { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 2 } };
     const struct wire_time now = { 10, 0 };
     struct world w;
     begin(&w);
-    nflog_log(w.l, now, &(struct nflog_entry){ STR("g"), { STR("r"), STR("w"), 2 }, .firing = (uint64_t[]){ 127, 128 }, .firing_count = 2,
-                                               .resolved = (uint64_t[]){ 1 }, .resolved_count = 1, .data = data, .data_count = 3 }, 5000, &w.bytes);
-    expect_bytes(&w.bytes, pb_text(&w.arena, "{1{1'g' 2{1'r' 2'w' 3=2} 5{1=10} 6{!7f !80 !01} 7{!01} 8{1's' 2{1'x'}} 8{1'i' 2{2=3}} "
-                                             "8{1'd' 2{3#4611686018427387904}}} 2{1=20}}"));
+    nflog_log(w.l, now,
+              &(struct nflog_entry){ STR("g"),
+                                     { STR("r"), STR("w"), 2 },
+                                     .firing = (uint64_t[]){ 127, 128 },
+                                     .firing_count = 2,
+                                     .resolved = (uint64_t[]){ 1 },
+                                     .resolved_count = 1,
+                                     .data = data,
+                                     .data_count = 3 },
+              5000, &w.bytes);
+    expect_bytes(&w.bytes,
+                 pb_text(&w.arena,
+                         "{1{1'g' 2{1'r' 2'w' 3=2} 5{1=10} 6{!7f !80 !01} 7{!01} 8{1's' 2{1'x'}} 8{1'i' 2{2=3}} "
+                         "8{1'd' 2{3#4611686018427387904}}} 2{1=20}}"));
     nflog_log(w.l, now, &(struct nflog_entry){ 0 }, 0, &w.bytes);
     nflog_log(w.l, now, &(struct nflog_entry){ 0 }, INT64_MAX, &w.bytes);
     expect_bytes(&w.bytes, pb_text(&w.arena, "{1{2{} 5{1=10}} 2{1=110}} {1{2{} 5{1=10 2=1}} 2{1=110 2=1}}"));
@@ -316,21 +328,29 @@ static void an_entry_is_read_in_every_form_that_protobuf_allows(void **state)
     struct world w;
     struct nflog_entry e;
     begin(&w);
-    assert_true(nflog_load(w.l, pb_text(&w.arena, "{2{1=99} 1{1'first' 2{} 5{1=5}} 1=1 2=1 1{1'g' 1=1 2=1 2{1'r' 1=1 2'w' 2=1 3=2 3'x'} 5=1 6=1 7{!05} 6{!02 !03} 7=6 "
-                                                  "8=1 8{1'a' 1=1 2=1 2{1'x'}} 8{1'b' 2{1=1 2'x' 3=1}} 8{1'a' 2{1'\xff' 2=7}} 8{1'c' 2{3#0}}}}"), &w.err));
+    assert_true(nflog_load(
+        w.l,
+        pb_text(&w.arena,
+                "{2{1=99} 1{1'first' 2{} 5{1=5}} 1=1 2=1 1{1'g' 1=1 2=1 2{1'r' 1=1 2'w' 2=1 3=2 3'x'} 5=1 6=1 7{!05} "
+                "6{!02 !03} 7=6 "
+                "8=1 8{1'a' 1=1 2=1 2{1'x'}} 8{1'b' 2{1=1 2'x' 3=1}} 8{1'a' 2{1'\xff' 2=7}} 8{1'c' 2{3#0}}}}"),
+        &w.err));
     assert_true(nflog_query(w.l, &w.arena, STR("g:r/w/2"), &e));
-    assert_true(e.timestamp.s == 0 && e.expires_at.s == 99 && e.firing_count == 3 && e.resolved_count == 2 && e.data_count == 3);
+    assert_true(e.timestamp.s == 0 && e.expires_at.s == 99 && e.firing_count == 3 && e.resolved_count == 2 &&
+                e.data_count == 3);
     assert_memory_equal(e.firing, ((uint64_t[]){ 1, 2, 3 }), 24);
     assert_memory_equal(e.resolved, ((uint64_t[]){ 5, 6 }), 16);
-    assert_true(e.data[0].kind == NFLOG_INT && e.data[0].i == 7 && e.data[1].kind == NFLOG_STR && e.data[1].s.n == 0 && e.data[2].kind == NFLOG_DOUBLE);
+    assert_true(e.data[0].kind == NFLOG_INT && e.data[0].i == 7 && e.data[1].kind == NFLOG_STR && e.data[1].s.n == 0 &&
+                e.data[2].kind == NFLOG_DOUBLE);
     end(&w);
 }
 
 static void damage_anywhere_refuses_the_entry(void **state)
 {
     (void)state;
-    static const char *const damaged[] = { "2{!ff} 5{}", "2{1'\xff'}", "2{2'\xff'}", "5{!ff}", "6{!ff}", "7{!01 !ff}", "6#1", "8{!ff}",
-                                           "8{1'\xff'}", "8{2{!ff} 2{}}", "8{2{1'\xff'}}", "!ff", "} 2{!ff} 2{", "} !ff 3{" };
+    static const char *const damaged[] = { "2{!ff} 5{}",    "2{1'\xff'}", "2{2'\xff'}",  "5{!ff}",     "6{!ff}",
+                                           "7{!01 !ff}",    "6#1",        "8{!ff}",      "8{1'\xff'}", "8{2{!ff} 2{}}",
+                                           "8{2{1'\xff'}}", "!ff",        "} 2{!ff} 2{", "} !ff 3{" };
     struct world w;
     begin(&w);
     for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
@@ -369,12 +389,17 @@ static void a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobod
         long long written_s, expires_s;
         int bytes;
         bool merged;
-    } cases[] = { { 1, 20, 700, true }, { 1, 20, 701, true }, { 1, 19, 700, false }, { 253370764799, 20, 705, true }, { 253370764800, 20, 705, false } };
+    } cases[] = { { 1, 20, 700, true },
+                  { 1, 20, 701, true },
+                  { 1, 19, 700, false },
+                  { 253370764799, 20, 705, true },
+                  { 253370764800, 20, 705, false } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         begin(&w);
         nflog_on_merge(w.l, note_bytes, &w.bytes);
-        struct str record = pb_text(&w.arena, "{1{2{} 5{1=%lld}} 2{1=%lld} 3'%*s'}", cases[i].written_s, cases[i].expires_s, cases[i].bytes == 701 ? 684 : 683, "");
+        struct str record = pb_text(&w.arena, "{1{2{} 5{1=%lld}} 2{1=%lld} 3'%*s'}", cases[i].written_s,
+                                    cases[i].expires_s, cases[i].bytes == 701 ? 684 : 683, "");
         assert_int_equal(record.n, cases[i].bytes);
         assert_int_equal(w.row.merge(w.l, (struct wire_time){ 20, 0 }, record, 1, note_bytes, &w.bytes), record.n);
         assert_int_equal(counter_get(&nflog_stats(w.l)->propagated), cases[i].merged && record.n <= 700);

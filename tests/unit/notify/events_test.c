@@ -85,13 +85,17 @@ static void nothing_is_written_for_nobody(void **state)
 #define MUTED       "'mutedAlert':{" BARE_LABELS ",'fingerprint':'7'}"
 #define EQUAL       "{'type':'TYPE_EQUAL','name':'a','pattern':'1','rendered':'a=\\'1\\''}"
 #define NOT_EQUAL   "{'type':'TYPE_NOT_EQUAL','name':'b','rendered':'b!=\\'\\''}"
-#define REGEXES     "{'type':'TYPE_REGEXP','name':'c','pattern':'x','rendered':'c=~\\'x\\''},{'type':'TYPE_NOT_REGEXP','name':'d','pattern':'y','rendered':'d!~\\'y\\''}"
-#define GROUP_ID    "'groupId':'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'" /* SHA-256 of abc */
-#define BARE_GROUP  "'groupInfo':{'groupKey':'abc','groupLabels':{}," GROUP_ID "}"
+#define REGEXES                                                                                                        \
+    "{'type':'TYPE_REGEXP','name':'c','pattern':'x','rendered':'c=~\\'x\\''},{'type':'TYPE_NOT_REGEXP','name':'d','"   \
+    "pattern':'y','rendered':'d!~\\'y\\''}"
+#define GROUP_ID   "'groupId':'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'" /* SHA-256 of abc */
+#define BARE_GROUP "'groupInfo':{'groupKey':'abc','groupLabels':{}," GROUP_ID "}"
 
 static const struct label two[] = { { STR_INIT("alertname"), STR_INIT("Told") }, { STR_INIT("b"), STR_INIT("c") } };
-static struct matcher four[] = { { MATCH_EQ, STR_INIT("a"), STR_INIT("1"), NULL }, { MATCH_NE, STR_INIT("b"), STR_INIT(""), NULL },
-                                 { MATCH_RE, STR_INIT("c"), STR_INIT("x"), NULL }, { MATCH_NRE, STR_INIT("d"), STR_INIT("y"), NULL } };
+static struct matcher four[] = { { MATCH_EQ, STR_INIT("a"), STR_INIT("1"), NULL },
+                                 { MATCH_NE, STR_INIT("b"), STR_INIT(""), NULL },
+                                 { MATCH_RE, STR_INIT("c"), STR_INIT("x"), NULL },
+                                 { MATCH_NRE, STR_INIT("d"), STR_INIT("y"), NULL } };
 
 static struct alert *bare_alert(void)
 {
@@ -119,15 +123,24 @@ static void an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves(void *
     const struct wire_time later = { 1766592001, 0 };
     const struct event_group bare = { .key = STR("abc"), .matchers = &(struct matchers){ 0 } };
     events_alert_created(&ev, now, a, now);
-    expect_data(&ev, EVENT_ALERT_CREATED, "'alertCreated':{'alert':{'fingerprint':'7','name':'Told'," BARE_LABELS "," STARTS ",'endsAt':" NOW ",'resolved':true}}");
+    expect_data(&ev, EVENT_ALERT_CREATED,
+                "'alertCreated':{'alert':{'fingerprint':'7','name':'Told'," BARE_LABELS "," STARTS ",'endsAt':" NOW
+                ",'resolved':true}}");
     events_alert_grouped(&ev, now, &bare, a, now);
-    expect_data(&ev, EVENT_ALERT_GROUPED, "'alertGrouped':{'alert':" DETAILS ",'endsAt':" NOW ",'resolved':true}}," BARE_GROUP "}");
-    events_alert_resolved(&ev, now, &bare, a, later);
-    expect_data(&ev, EVENT_ALERT_RESOLVED, "'alertResolved':{'alert':" DETAILS ",'endsAt':'2025-12-24T16:00:01Z','resolved':true}}," BARE_GROUP "}");
-    events_alert_grouped(&ev, now, &(struct event_group){ STR("abc"), STR("r"), { two + 1, 1 }, &(struct matchers){ four, 4 } }, a, later);
     expect_data(&ev, EVENT_ALERT_GROUPED,
-                "'alertGrouped':{'alert':" DETAILS ",'endsAt':'2025-12-24T16:00:01Z'}},'groupInfo':{'groupKey':'abc','groupLabels':{'labels':["
-                "{'key':'b','value':'c'}]}," GROUP_ID ",'receiverName':'r','matchers':[" EQUAL "," NOT_EQUAL "," REGEXES "]}}");
+                "'alertGrouped':{'alert':" DETAILS ",'endsAt':" NOW ",'resolved':true}}," BARE_GROUP "}");
+    events_alert_resolved(&ev, now, &bare, a, later);
+    expect_data(&ev, EVENT_ALERT_RESOLVED,
+                "'alertResolved':{'alert':" DETAILS ",'endsAt':'2025-12-24T16:00:01Z','resolved':true}}," BARE_GROUP
+                "}");
+    events_alert_grouped(&ev, now,
+                         &(struct event_group){ STR("abc"), STR("r"), { two + 1, 1 }, &(struct matchers){ four, 4 } },
+                         a, later);
+    expect_data(&ev, EVENT_ALERT_GROUPED,
+                "'alertGrouped':{'alert':" DETAILS
+                ",'endsAt':'2025-12-24T16:00:01Z'}},'groupInfo':{'groupKey':'abc','groupLabels':{'labels':["
+                "{'key':'b','value':'c'}]}," GROUP_ID ",'receiverName':'r','matchers':[" EQUAL "," NOT_EQUAL "," REGEXES
+                "]}}");
     alert_release(a);
     buf_deinit(&ev.lines);
 }
@@ -135,25 +148,35 @@ static void an_alert_in_a_group_is_resolved_by_its_end_or_since_it_leaves(void *
 static void a_notification_has_its_alerts_their_hashes_and_its_reason(void **state)
 {
     (void)state;
-    static const char *const reasons[] = { [NOTIFY_REASON_FIRST] = "FIRST_NOTIFICATION", [NOTIFY_REASON_NEW_ALERTS] = "NEW_ALERTS_IN_GROUP",
-                                           [NOTIFY_REASON_ALL_RESOLVED] = "ALL_ALERTS_RESOLVED", [NOTIFY_REASON_SOME_RESOLVED] = "NEW_RESOLVED_ALERTS",
+    static const char *const reasons[] = { [NOTIFY_REASON_FIRST] = "FIRST_NOTIFICATION",
+                                           [NOTIFY_REASON_NEW_ALERTS] = "NEW_ALERTS_IN_GROUP",
+                                           [NOTIFY_REASON_ALL_RESOLVED] = "ALL_ALERTS_RESOLVED",
+                                           [NOTIFY_REASON_SOME_RESOLVED] = "NEW_RESOLVED_ALERTS",
                                            [NOTIFY_REASON_REPEAT] = "REPEAT_INTERVAL_ELAPSED" };
     static const uint64_t hashes[] = { 1, 2, 3, UINT64_MAX };
     struct event_lines ev = { 0 };
     struct buf want = { 0 };
     struct alert *a = bare_alert();
-    struct notification n = { .alerts = (struct notification_alert[]){ { a, now, false }, { a, now, true } }, .alerts_count = 2 };
-    struct event_told told = { { .key = STR("abc") }, &n, hashes, hashes + 2, hashes + 3, 2, 1, 1, 61005, 44, "slack", 1 };
+    struct notification n = { .alerts = (struct notification_alert[]){ { a, now, false }, { a, now, true } },
+                              .alerts_count = 2 };
+    struct event_told told = {
+        { .key = STR("abc") }, &n, hashes, hashes + 2, hashes + 3, 2, 1, 1, 61005, 44, "slack", 1
+    };
     events_notification(&ev, now, &told);
     expect_data(&ev, EVENT_NOTIFICATION,
-                "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}," DETAILS ",'endsAt':" NOW ",'resolved':true}}],"
-                "'firingAlerts':[{'hash':'1'},{'hash':'2'}],'resolvedAlerts':[{'hash':'3'}],'mutedAlerts':[{'hash':'18446744073709551615'}],"
-                BARE_GROUP ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
+                "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}," DETAILS ",'endsAt':" NOW
+                ",'resolved':true}}],"
+                "'firingAlerts':[{'hash':'1'},{'hash':'2'}],'resolvedAlerts':[{'hash':'3'}],'mutedAlerts':[{'hash':'"
+                "18446744073709551615'}]," BARE_GROUP
+                ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
     told = (struct event_told){ .group = told.group, .n = &n, .repeat_interval_ms = 3600000, .integration = "slack" };
-    for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT; n.reason++, buf_reset(&want)) {
+    for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT;
+         n.reason++, buf_reset(&want)) {
         events_notification(&ev, now, &told);
-        buf_printf(&want, "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}]," BARE_GROUP
-                          ",'repeatInterval':'3600s','reason':'NOTIFY_REASON_%s','integration':{'name':'slack'}}", reasons[n.reason]);
+        buf_printf(&want,
+                   "'notification':{'alerts':[" DETAILS ",'endsAt':'0001-01-01T00:00:00Z'}}]," BARE_GROUP
+                   ",'repeatInterval':'3600s','reason':'NOTIFY_REASON_%s','integration':{'name':'slack'}}",
+                   reasons[n.reason]);
         expect_data(&ev, EVENT_NOTIFICATION, want.p);
     }
     alert_release(a);
@@ -169,7 +192,12 @@ static void silences_and_rules_are_told_with_their_matchers(void **state)
     struct event_lines ev = { 0 };
     struct alert *a = bare_alert();
     const struct matchers sets[] = { { four, 1 }, { four + 1, 1 } };
-    struct silence s = { .id = STR("i"), .sets = sets, .sets_count = 1, .starts_at = { 1, 0 }, .ends_at = { 2, 0 }, .updated_at = { 3, 0 } };
+    struct silence s = { .id = STR("i"),
+                         .sets = sets,
+                         .sets_count = 1,
+                         .starts_at = { 1, 0 },
+                         .ends_at = { 2, 0 },
+                         .updated_at = { 3, 0 } };
     events_silence(&ev, now, &s, false);
     expect_data(&ev, EVENT_SILENCE_CREATED, "'silenceCreated':{" PLAIN "}");
     events_silence_muted(&ev, now, &s, a);
@@ -180,14 +208,20 @@ static void silences_and_rules_are_told_with_their_matchers(void **state)
     s.comment = STR("why");
     events_silence(&ev, now, &s, true);
     expect_data(&ev, EVENT_SILENCE_UPDATED,
-                "'silenceUpdated':{'silence':{'id':'i','matchers':[" EQUAL "],'annotations':{'labels':[{'key':'alertname','value':'Told'},"
-                "{'key':'b','value':'c'}]}," TIMES ",'createdBy':'me','comment':'why','matcherSets':[{'matchers':[" EQUAL "]},{'matchers':[" NOT_EQUAL "]}]}}");
-    events_inhibition_muted(&ev, now, &(struct inhibit_rule){ STR("n"), sets[0], sets[1], (struct str[]){ STR("x"), STR("y") }, 2 }, a, 5);
+                "'silenceUpdated':{'silence':{'id':'i','matchers':[" EQUAL
+                "],'annotations':{'labels':[{'key':'alertname','value':'Told'},"
+                "{'key':'b','value':'c'}]}," TIMES
+                ",'createdBy':'me','comment':'why','matcherSets':[{'matchers':[" EQUAL "]},{'matchers':[" NOT_EQUAL
+                "]}]}}");
+    events_inhibition_muted(
+        &ev, now, &(struct inhibit_rule){ STR("n"), sets[0], sets[1], (struct str[]){ STR("x"), STR("y") }, 2 }, a, 5);
     expect_data(&ev, EVENT_INHIBITION_MUTED,
-                "'inhibitionMutedAlert':{'inhibitRules':[{'sourceMatchers':[" EQUAL "],'targetMatchers':[" NOT_EQUAL "],"
+                "'inhibitionMutedAlert':{'inhibitRules':[{'sourceMatchers':[" EQUAL "],'targetMatchers':[" NOT_EQUAL
+                "],"
                 "'equalLabels':['x','y'],'name':'n'}]," MUTED ",'inhibitingFingerprints':['5']}");
     events_inhibition_muted(&ev, now, &(struct inhibit_rule){ 0 }, a, 5);
-    expect_data(&ev, EVENT_INHIBITION_MUTED, "'inhibitionMutedAlert':{'inhibitRules':[{}]," MUTED ",'inhibitingFingerprints':['5']}");
+    expect_data(&ev, EVENT_INHIBITION_MUTED,
+                "'inhibitionMutedAlert':{'inhibitRules':[{}]," MUTED ",'inhibitingFingerprints':['5']}");
     events_startup(&ev, now, STR("1.0"), STR("gcc"));
     expect_data(&ev, EVENT_STARTUP, "'alertmanagerStartupEvent':{'version':'1.0','buildContext':'gcc'}");
     alert_release(a);

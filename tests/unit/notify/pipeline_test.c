@@ -112,8 +112,11 @@ static void mark(struct world *w)
 static void trace(struct world *w, const struct notify_effect *e)
 {
     static const char *const claims[] = { "", "fail", "ask", "due", "yes", "busy" };
-    static const char *const notices[] = { "failed", "cancelled", "retry", "refused", "recovered", "sent", "", "hangs", "answers again" };
-    static const char *const others[] = { [NOTIFY_CANCEL] = "cancel", [NOTIFY_RECORD] = "record", [NOTIFY_RECORD_AGAIN] = "record again" };
+    static const char *const notices[] = { "failed", "cancelled", "retry", "refused",      "recovered",
+                                           "sent",   "",          "hangs", "answers again" };
+    static const char *const others[] = {
+        [NOTIFY_CANCEL] = "cancel", [NOTIFY_RECORD] = "record", [NOTIFY_RECORD_AGAIN] = "record again"
+    };
     if (e->kind == NOTIFY_NOTICE && e->notice.kind == NOTIFY_NOTICE_FLUSHING)
         return;
     const bool first = w->trace.n == 0;
@@ -124,7 +127,8 @@ static void trace(struct world *w, const struct notify_effect *e)
     if (e->kind == NOTIFY_ATTEMPT)
         buf_printf(&w->trace, "attempt %u", e->attempt.number);
     else if (e->kind == NOTIFY_CLAIM)
-        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial, e->to.n ? " to " : "", STR_ARG(e->to));
+        buf_printf(&w->trace, "%s %u%s%.*s", claims[e->claim.kind], e->claim.serial, e->to.n ? " to " : "",
+                   STR_ARG(e->to));
     else
         buf_c(&w->trace, e->kind == NOTIFY_NOTICE ? notices[e->notice.kind] : others[e->kind]);
     if (e->claim.wait_ms)
@@ -200,13 +204,23 @@ static struct alert_slot *put(struct world *w, const char *name, int64_t ends_ms
     return s;
 }
 
-static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, size_t n, const struct notify_window *mute,
-                                        const struct notify_window *active)
+static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, size_t n,
+                                        const struct notify_window *mute, const struct notify_window *active)
 {
     struct notify_flush_spec spec = {
-        .owner = w, .receivers = &w->receivers, .group_key = w->group_key, .route_id = STR("{}"),
-        .repeat_interval_ms = 3600 * 1000, .timeout_ms = w->timeout_ms, .tick = wall(w), .taken = wall(w), .inhibitor = w->inhibitor,
-        .mute = mute, .mute_count = mute != NULL, .active = active, .active_count = active != NULL,
+        .owner = w,
+        .receivers = &w->receivers,
+        .group_key = w->group_key,
+        .route_id = STR("{}"),
+        .repeat_interval_ms = 3600 * 1000,
+        .timeout_ms = w->timeout_ms,
+        .tick = wall(w),
+        .taken = wall(w),
+        .inhibitor = w->inhibitor,
+        .mute = mute,
+        .mute_count = mute != NULL,
+        .active = active,
+        .active_count = active != NULL,
     };
     struct notify_alert *alerts = mem_alloc_array(n, sizeof *alerts);
     for (size_t i = 0; i < n; i++) {
@@ -216,8 +230,8 @@ static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, 
     return notifier_flush(w->nt, w->now, &spec, alerts, n);
 }
 
-static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n, const struct notify_window *mute,
-                                       const struct notify_window *active)
+static struct notify_flush *flush_with(struct world *w, struct alert_slot **v, size_t n,
+                                       const struct notify_window *mute, const struct notify_window *active)
 {
     struct notify_flush *f = start_flush(w, v, n, mute, active);
     step(w);
@@ -1190,8 +1204,9 @@ static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own
     struct world w;
     begin_as(&w, 1);
     advance(&w, 15000);
-    EXPECT(&w, "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; @12200 due 1; @13800 due 1; "
-               "@14900 due 1; @15000 attempt 1");
+    EXPECT(&w,
+           "@7500 due 1; @7600 due 1; @7800 due 1; @8200 due 1; @9000 due 1; @10600 due 1; @12200 due 1; @13800 due 1; "
+           "@14900 due 1; @15000 attempt 1");
     assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_sent), 9);
     assert_int_equal(counter_get(&notifier_stats(w.nt)->claims_waited), 0);
     assert_int_equal(w.attempts[0].deadline.ms, w.marked.ms + 60000 + 15000);
@@ -1232,7 +1247,8 @@ static void an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_say
     reply(&w, "a", CLAIM_YES, 0);
     EXPECT(&w, "@7500 due 1; @16500 due 2; attempt 1");
     const struct notify_stats *stats = notifier_stats(w.nt);
-    assert_true(counter_get(&stats->claims_heard) == 4 && counter_get(&stats->claims_waited) == 2 && counter_get(&stats->claims_unanswered) == 0);
+    assert_true(counter_get(&stats->claims_heard) == 4 && counter_get(&stats->claims_waited) == 2 &&
+                counter_get(&stats->claims_unanswered) == 0);
     end(&w);
 }
 
@@ -1286,7 +1302,8 @@ static void in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to(void **state)
         advance(&w, 7500);
         reply(&w, "m00", CLAIM_YES, 0);
         answer(&w, 0, SEND_RETRY, "down");
-        EXPECT(&w, n == 32 ? "@7500 due 2; attempt 1; fail 2; retry" : "@7500 due 1 to m00; attempt 1; fail 1 to m00; retry");
+        EXPECT(&w, n == 32 ? "@7500 due 2; attempt 1; fail 2; retry"
+                           : "@7500 due 1 to m00; attempt 1; fail 1 to m00; retry");
         end(&w);
 
         begin(&w, 1);
@@ -1296,7 +1313,8 @@ static void in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to(void **state)
         advance(&w, 500);
         flush(&w, put(&w, "A", HOUR_MS));
         answer(&w, 0, SEND_RETRY, "down");
-        EXPECT(&w, n == 32 ? "@0 due 1; busy 7 to m01 for 500; @500 attempt 1; fail 0; retry" : "@0 busy 7 to m01 for 500; @500 attempt 1; retry");
+        EXPECT(&w, n == 32 ? "@0 due 1; busy 7 to m01 for 500; @500 attempt 1; fail 0; retry"
+                           : "@0 busy 7 to m01 for 500; @500 attempt 1; retry");
         end(&w);
     }
 }
@@ -1321,7 +1339,9 @@ static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **
 static void the_own_time_follows_the_position_down_but_not_up(void **state)
 {
     (void)state;
-    static const struct claim_member others[] = { { STR_INIT("a"), false, false }, { STR_INIT("b"), false, false }, { STR_INIT("c"), true, false } };
+    static const struct claim_member others[] = { { STR_INIT("a"), false, false },
+                                                  { STR_INIT("b"), false, false },
+                                                  { STR_INIT("c"), true, false } };
     for (size_t before = 1; before <= 2; before++) {
         struct world w;
         const size_t after = 3 - before;
@@ -1341,8 +1361,12 @@ static void the_own_time_follows_the_position_down_but_not_up(void **state)
 static void when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender(void **state)
 {
     (void)state;
-    static const struct claim_member a_is_plain[] = { { STR_INIT("a"), false, false }, { STR_INIT("b"), true, false }, { STR_INIT("c"), true, false } };
-    static const struct claim_member renamed[] = { { STR_INIT("a"), true, false }, { STR_INIT("bb"), true, false }, { STR_INIT("c"), true, false } };
+    static const struct claim_member a_is_plain[] = { { STR_INIT("a"), false, false },
+                                                      { STR_INIT("b"), true, false },
+                                                      { STR_INIT("c"), true, false } };
+    static const struct claim_member renamed[] = { { STR_INIT("a"), true, false },
+                                                   { STR_INIT("bb"), true, false },
+                                                   { STR_INIT("c"), true, false } };
     const struct claim_members changes[] = { { abc, 3, 2 }, { renamed, 3, 2 }, { a_is_plain, 3, 2 } };
     static const char *const then[] = { "", "@22550 due 1", "@22550 due 2" };
     for (size_t i = 0; i < ARRAY_LEN(changes); i++) {
@@ -1407,8 +1431,15 @@ static void an_attempt_is_overdue_by_what_the_receiver_usually_takes(void **stat
         bool hung;
         int64_t overdue_ms;
     } cases[] = {
-        { 0, 0, false, 14500 }, { 0.5, 0, false, 7500 }, { 2, 0, false, 8004 }, { 5, 0, false, 20004 }, { 20, 0, false, CLAIM_BOUND_MS },
-        { 8, 1, false, 28004 }, { 1, 8, false, 32004 },  { 0, 0, true, 1500 },  { 1, 0, true, 4004 },
+        { 0, 0, false, 14500 },
+        { 0.5, 0, false, 7500 },
+        { 2, 0, false, 8004 },
+        { 5, 0, false, 20004 },
+        { 20, 0, false, CLAIM_BOUND_MS },
+        { 8, 1, false, 28004 },
+        { 1, 8, false, 32004 },
+        { 0, 0, true, 1500 },
+        { 1, 0, true, 4004 },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
@@ -1458,7 +1489,8 @@ static void an_attempt_that_ends_unanswered_hung_if_it_was_begun_and_took_long(v
         if (cases[i].paused)
             notifier_paused(w.nt, w.now);
         mark(&w);
-        result(&w, (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = cases[i].took_s });
+        result(&w,
+               (struct notify_result){ .verdict = SEND_RETRY, .error = STR("timed out"), .seconds = cases[i].took_s });
         EXPECT(&w, cases[i].hung ? "@0 hangs; retry" : "@0 retry");
         end(&w);
     }
@@ -1469,18 +1501,22 @@ static void a_receiver_hangs_until_it_says_anything_and_both_is_told_once(void *
     (void)state;
     for (enum send_reason reason = 0; reason < SEND_REASONS; reason++) {
         struct world w;
-        const bool its_own = reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED && reason != SEND_REASON_DEADLINE;
+        const bool its_own =
+            reason != SEND_REASON_OTHER && reason != SEND_REASON_CANCELED && reason != SEND_REASON_DEADLINE;
         begin(&w, 1);
         mark(&w);
         flush(&w, put(&w, "A", HOUR_MS));
         for (int i = 0; i < 2; i++) {
             sender_begins(&w);
             advance(&w, 15000);
-            result(&w, (struct notify_result){ .verdict = SEND_RETRY, .reason = i ? reason : SEND_REASON_OTHER, .error = STR("no") });
+            result(&w, (struct notify_result){
+                           .verdict = SEND_RETRY, .reason = i ? reason : SEND_REASON_OTHER, .error = STR("no") });
         }
         result(&w, (struct notify_result){ .verdict = SEND_DONE });
-        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers again; attempt 3; recovered; record"
-                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt 3; answers again; recovered; record");
+        EXPECT(&w, its_own ? "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 answers again; attempt 3; "
+                             "recovered; record"
+                           : "@0 attempt 1; @14500 hangs; @15000 retry; attempt 2; @30000 attempt 3; answers again; "
+                             "recovered; record");
         end(&w);
     }
 }
@@ -1643,15 +1679,19 @@ static void a_notification_has_the_group_and_its_notice_the_first_alerts(void **
     silence_all(&w, "ez");
     flush_with(&w, v, ARRAY_LEN(v), NULL, NULL);
     const struct notification *n = w.attempts[0].n;
-    assert_true(str_eq(n->receiver, STR("r")) && str_eq(n->group_key, w.group_key) && str_eq(n->external_url, STR("http://am")));
+    assert_true(str_eq(n->receiver, STR("r")) && str_eq(n->group_key, w.group_key) &&
+                str_eq(n->external_url, STR("http://am")));
     assert_int_equal(wire_time_cmp(n->now, wall(&w)), 0);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 1);
     notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = 99 }, &w.out); /* nobody's */
-    notifier_result(w.nt, w.now, wall(&w), &(struct notify_result){ .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 }, &w.out);
+    notifier_result(w.nt, w.now, wall(&w),
+                    &(struct notify_result){ .attempt = w.attempts[0].id, .verdict = SEND_DONE, .seconds = 0.5 },
+                    &w.out);
     assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0);
     const struct notify_notice *sent = &w.out.v[0].notice;
     assert_true(sent->kind == NOTIFY_NOTICE_SENT && sent->attempts == 1 && sent->seconds == 0.5);
-    assert_true(str_eq(sent->group_key, w.group_key) && str_eq(sent->receiver, STR("r")) && str_eq(sent->integration, STR("webhook[0]")));
+    assert_true(str_eq(sent->group_key, w.group_key) && str_eq(sent->receiver, STR("r")) &&
+                str_eq(sent->integration, STR("webhook[0]")));
     assert_true(sent->alerts == ARRAY_LEN(v) - 1 && sent->cut == ARRAY_LEN(v) - 5 && sent->resolved == 2);
     assert_int_equal(sent->listed_count, NOTIFY_LISTED_MAX);
     for (size_t i = 0; i < NOTIFY_LISTED_MAX; i++)
@@ -1664,7 +1704,8 @@ static void receiver_data_of_every_kind_comes_back(void **state)
     (void)state;
     struct world w;
     begin(&w, 1);
-    const struct receiver_value data[] = { { STR("s"), RECEIVER_VALUE_STR, STR("x"), 0, 0 }, { STR("i"), RECEIVER_VALUE_INT, STR_EMPTY, -3, 0 },
+    const struct receiver_value data[] = { { STR("s"), RECEIVER_VALUE_STR, STR("x"), 0, 0 },
+                                           { STR("i"), RECEIVER_VALUE_INT, STR_EMPTY, -3, 0 },
                                            { STR("d"), RECEIVER_VALUE_DOUBLE, STR_EMPTY, 0, 0.5 } };
     flush(&w, put(&w, "A", HOUR_MS));
     result(&w, (struct notify_result){ .verdict = SEND_DONE, .data = data, .data_count = 3 });
@@ -1672,7 +1713,8 @@ static void receiver_data_of_every_kind_comes_back(void **state)
     assert_int_equal(w.attempts[1].n->data_count, 3);
     for (size_t i = 0; i < 3; i++) {
         const struct receiver_value *v = &w.attempts[1].n->data[i];
-        assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind && str_eq(v->s, data[i].s) && v->i == data[i].i && v->d == data[i].d);
+        assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind && str_eq(v->s, data[i].s) &&
+                    v->i == data[i].i && v->d == data[i].d);
     }
     end(&w);
 }
@@ -1941,8 +1983,8 @@ static size_t series(struct world *w, bool named, const char *text)
     struct metric_registry *r = metric_registry_new();
     struct buf all = { 0 };
     size_t n = 0;
-    metric_registry_add(r, named ? notify_metrics_named : notify_metrics, named ? notify_metrics_named_count : notify_metrics_count,
-                        notifier_stats(w->nt), NULL, NULL);
+    metric_registry_add(r, named ? notify_metrics_named : notify_metrics,
+                        named ? notify_metrics_named_count : notify_metrics_count, notifier_stats(w->nt), NULL, NULL);
     metric_registry_walk(r, write_sample, &all);
     for (struct str rest = buf_view(&all), line; rest.n && str_split(&rest, ';', &line);)
         n += str_contains(line, str_c(text));
@@ -1961,10 +2003,13 @@ static void every_series_is_there_from_the_start_and_those_with_names_begin_anew
         notifier_configure(w.nt, &w.receivers);
         assert_int_equal(series(&w, named, named ? "webhook r " : "webhook "), each);
         assert_int_equal(series(&w, named, " 0"), named ? each : RECEIVER_KINDS * each);
-        assert_true(gauge_get(&notifier_stats(w.nt)->receivers) == 1 && gauge_get(&notifier_stats(w.nt)->integrations) == 2);
+        assert_true(gauge_get(&notifier_stats(w.nt)->receivers) == 1 &&
+                    gauge_get(&notifier_stats(w.nt)->integrations) == 2);
         flush(&w, put(&w, "A", HOUR_MS));
         answer(&w, 0, SEND_DONE, "");
-        result(&w, (struct notify_result){ .verdict = SEND_FAIL, .reason = SEND_REASON_AUTH, .error = STR("no"), .requests = 3, .seconds = 2 });
+        result(&w,
+               (struct notify_result){
+                   .verdict = SEND_FAIL, .reason = SEND_REASON_AUTH, .error = STR("no"), .requests = 3, .seconds = 2 });
         static const char *const counted[][2] = {
             { "_total webhook 2", "_total webhook r 2" },
             { "requests_total webhook 4", "requests_total webhook r 4" },

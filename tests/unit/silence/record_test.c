@@ -21,7 +21,8 @@ struct world {
 
 static void begin(struct world *w, int64_t size_bytes_max)
 {
-    *w = (struct world){ .st = silence_store_new(&(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size_bytes_max }) };
+    *w = (struct world){ .st = silence_store_new(
+                             &(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size_bytes_max }) };
     w->row = silence_store_replica(w->st);
     arena_init(&w->arena, ARENA_NO_LIMIT);
 }
@@ -35,7 +36,8 @@ static void end(struct world *w)
 /* The silence "i" with these further fields, and these beside it. */
 static const struct silence *take(struct world *w, const char *fields, const char *beside)
 {
-    assert_true(silence_store_load(w->st, pb_text(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL, NULL, &w->err));
+    assert_true(silence_store_load(w->st, pb_text(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL,
+                                   NULL, &w->err));
     return silence_store_get(w->st, STR("i"));
 }
 
@@ -48,11 +50,17 @@ static void expect_bytes(struct str got, struct str want)
 static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_copy(void **state)
 {
     (void)state;
-    struct matcher v[] = { { MATCH_EQ, STR("a"), STR("x"), NULL }, { MATCH_NE, STR("b"), STR(""), NULL },
-                           { MATCH_RE, STR("c"), STR("y"), NULL }, { MATCH_NRE, STR("d"), STR("z"), NULL } };
+    struct matcher v[] = { { MATCH_EQ, STR("a"), STR("x"), NULL },
+                           { MATCH_NE, STR("b"), STR(""), NULL },
+                           { MATCH_RE, STR("c"), STR("y"), NULL },
+                           { MATCH_NRE, STR("d"), STR("z"), NULL } };
     const struct label note = { STR("k"), STR("v") };
-    struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 2, 2 } }, .sets_count = 2, .starts_at = WIRE_TIME_ZERO,
-                                 .ends_at = { 500, 7 }, .created_by = STR("me"), .annotations = { &note, 1 } };
+    struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 2, 2 } },
+                                 .sets_count = 2,
+                                 .starts_at = WIRE_TIME_ZERO,
+                                 .ends_at = { 500, 7 },
+                                 .created_by = STR("me"),
+                                 .annotations = { &note, 1 } };
     for (int comment = 0; comment < 24; comment++) /* around the size at which the length of the message gets longer */
         for (int64_t less = 0; less < 2; less++) {
             struct world w;
@@ -61,16 +69,22 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
             char id[SILENCE_ID_TEXT] = { 0 };
             begin(&w, 0);
             spec.comment = arena_printf(&w.arena, "%*s", comment, "");
-            const char *rest = arena_printf(&w.arena, "3{1=10} 4{1=500 2=7} 5{1=10} 8'me' %s%*s%s 10{1'k' 2'v'} 11{1" A "1{1=2 2'b'}} "
-                                                      "11{1{1=1 2'c' 3'y'} 1{1=3 2'd' 3'z'}}} 2{1=600 2=7}%c",
-                                            comment ? "9'" : "", comment, "", comment ? "'" : "", 0).p;
+            const char *rest =
+                arena_printf(&w.arena,
+                             "3{1=10} 4{1=500 2=7} 5{1=10} 8'me' %s%*s%s 10{1'k' 2'v'} 11{1" A "1{1=2 2'b'}} "
+                             "11{1{1=1 2'c' 3'y'} 1{1=3 2'd' 3'z'}}} 2{1=600 2=7}%c",
+                             comment ? "9'" : "", comment, "", comment ? "'" : "", 0)
+                    .p;
             const int64_t size = (int64_t)pb_text(&w.arena, "1{1'%36s' %s", "", rest).n;
             silence_store_free(w.st);
-            w.st = silence_store_new(&(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size - less });
+            w.st =
+                silence_store_new(&(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size - less });
             rng_seed(&rng, 1);
             assert_int_equal(silence_store_set(w.st, (struct wire_time){ 10, 0 }, &spec, &rng, id, &c, &w.err), !less);
             if (less)
-                expect_bytes(err_text(&w.err), arena_printf(&w.arena, "silence exceeded maximum size: %d bytes (limit: %d bytes)", (int)size, (int)size - 1));
+                expect_bytes(err_text(&w.err),
+                             arena_printf(&w.arena, "silence exceeded maximum size: %d bytes (limit: %d bytes)",
+                                          (int)size, (int)size - 1));
             else
                 expect_bytes(c.v[0].silence->record, pb_text(&w.arena, "1{1'%.36s' 2" A "2{1=2 2'b'} %s", id, rest));
             silence_changes_deinit(&c);
@@ -84,18 +98,24 @@ static void every_field_is_read(void **state)
     struct world w;
     struct buf text = { 0 };
     begin(&w, 0);
-    const struct silence *s = take(&w, "8'me' 9'why' 11{1" A "9=1 1" B "} 11{1{1=1 2'c' 3'z+'} 1{1=3 1'no type' 2'd' 2=5}} "
-                                       "10{1'm' 2'1'} 10{1'z' 2'2'} 10{1'a'} 10{1'm' 2'3'} 10{1'n' 2'4' 3'\xff'} 10{1'a' 2'5'}", "");
-    assert_true(s->starts_at.s == 10 && s->ends_at.s == 500 && s->updated_at.s == 10 && !s->inert && s->sets_count == 2);
+    const struct silence *s =
+        take(&w,
+             "8'me' 9'why' 11{1" A "9=1 1" B "} 11{1{1=1 2'c' 3'z+'} 1{1=3 1'no type' 2'd' 2=5}} "
+             "10{1'm' 2'1'} 10{1'z' 2'2'} 10{1'a'} 10{1'm' 2'3'} 10{1'n' 2'4' 3'\xff'} 10{1'a' 2'5'}",
+             "");
+    assert_true(s->starts_at.s == 10 && s->ends_at.s == 500 && s->updated_at.s == 10 && !s->inert &&
+                s->sets_count == 2);
     buf_printf(&text, "%.*s %.*s ", STR_ARG(s->created_by), STR_ARG(s->comment));
     matchers_write(&text, &s->sets[0]);
     matchers_write(&text, &s->sets[1]);
     labels_write(&text, s->annotations);
     assert_string_equal(text.p, "me why {a=\"x\",b!=\"y\"}{c=~\"z+\",d!~\"\"}{a=\"5\", m=\"3\", n=\"4\", z=\"2\"}");
-    assert_true(silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") }, { STR("d"), STR("1") } }, 2 }));
+    assert_true(
+        silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") }, { STR("d"), STR("1") } }, 2 }));
     assert_false(silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") } }, 1 }));
     assert_true(silence_has_matchers(s, &s->sets[1]) && !silence_is_ack(s));
-    assert_false(silence_has_matchers(s, &(struct matchers){ (struct matcher[]){ s->sets[0].v[0], { MATCH_EQ, STR("e"), STR("x"), NULL } }, 2 }));
+    assert_false(silence_has_matchers(
+        s, &(struct matchers){ (struct matcher[]){ s->sets[0].v[0], { MATCH_EQ, STR("e"), STR("x"), NULL } }, 2 }));
     buf_deinit(&text);
     end(&w);
 }
@@ -133,7 +153,9 @@ static void an_end_keeps_all_that_the_record_had(void **state)
     take(&w, "2" A "8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} " UNKNOWN, "3=4");
     assert_true(silence_store_expire(w.st, (struct wire_time){ 20, 0 }, STR("i"), &c, &w.err));
     expect_bytes(c.v[0].silence->record,
-                 pb_text(&w.arena, "1{1'i' 2" A "3{1=10} 4{1=20} 5{1=20} 8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} %s} 2{1=120} 3=4", UNKNOWN));
+                 pb_text(&w.arena,
+                         "1{1'i' 2" A "3{1=10} 4{1=20} 5{1=20} 8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} %s} 2{1=120} 3=4",
+                         UNKNOWN));
     assert_int_equal(c.v[0].expires_at.s, 120);
     silence_changes_deinit(&c);
     end(&w);
@@ -143,10 +165,33 @@ static void damage_anywhere_refuses_the_record(void **state)
 {
     (void)state;
     static const char *const damaged[] = {
-        "1{1=1}",         "1{1'\xff' 8'a'}", "1{2=1}",      "1{2{2'\xff' 3'a'}}", "1{2{3'\xff'}}",  "1{2{!ff}}",       "1{3=1}",
-        "1{3{!ff}}",      "1{4=1}",          "1{4{!ff}}",   "1{5=1}",             "1{5{!ff}}",      "1{7=1}",          "1{7{1'\xff' 2'a'}}",
-        "1{7{!ff}}",      "1{8=1}",          "1{8'\xff'}",  "1{9'\xff'}",         "1{10=1}",        "1{10{2'\xff'}}",  "1{11=1}",
-        "1{11{!ff}}",     "1{11{1{2'\xff'} 1{}}}", "1{!ff}", "1{} 1{}",           "2{!ff} 1{}",     "1{} !ff",
+        "1{1=1}",
+        "1{1'\xff' 8'a'}",
+        "1{2=1}",
+        "1{2{2'\xff' 3'a'}}",
+        "1{2{3'\xff'}}",
+        "1{2{!ff}}",
+        "1{3=1}",
+        "1{3{!ff}}",
+        "1{4=1}",
+        "1{4{!ff}}",
+        "1{5=1}",
+        "1{5{!ff}}",
+        "1{7=1}",
+        "1{7{1'\xff' 2'a'}}",
+        "1{7{!ff}}",
+        "1{8=1}",
+        "1{8'\xff'}",
+        "1{9'\xff'}",
+        "1{10=1}",
+        "1{10{2'\xff'}}",
+        "1{11=1}",
+        "1{11{!ff}}",
+        "1{11{1{2'\xff'} 1{}}}",
+        "1{!ff}",
+        "1{} 1{}",
+        "2{!ff} 1{}",
+        "1{} !ff",
     };
     struct world w;
     begin(&w, 0);
@@ -167,8 +212,10 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
     static const struct {
         const char *before, *each, *after;
         size_t most;
-    } cases[] = { { "11{1{}}", "2{}", "", SILENCE_MATCHERS_MAX - 1 }, { "11{", "1{}", "}", SILENCE_MATCHERS_MAX },
-                  { "", "11{}", "", SILENCE_SETS_MAX }, { "", "10{}", "", SILENCE_ANNOTATIONS_MAX } };
+    } cases[] = { { "11{1{}}", "2{}", "", SILENCE_MATCHERS_MAX - 1 },
+                  { "11{", "1{}", "}", SILENCE_MATCHERS_MAX },
+                  { "", "11{}", "", SILENCE_SETS_MAX },
+                  { "", "10{}", "", SILENCE_ANNOTATIONS_MAX } };
     struct world w;
     struct buf text = { 0 };
     begin(&w, 0);
@@ -177,7 +224,9 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
         for (size_t n = 1; n <= cases[i].most + 1; n++) {
             buf_c(&text, cases[i].each);
             if (n >= cases[i].most)
-                assert_int_equal(w.row.check(pb_text(&w.arena, "{1{%s%s%s}}", cases[i].before, text.p, cases[i].after), &w.err), n == cases[i].most);
+                assert_int_equal(
+                    w.row.check(pb_text(&w.arena, "{1{%s%s%s}}", cases[i].before, text.p, cases[i].after), &w.err),
+                    n == cases[i].most);
         }
         assert_string_equal(w.err.text, "silence: too many matchers or annotations");
     }
@@ -191,13 +240,16 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
 static void one_bad_matcher_hides_the_silence_whatever_follows_it(void **state)
 {
     (void)state;
-    static const char *const bad[] = { "2{1=4 2'a'} 2" A, "11{1{1=1 2'a' 3'('} 1" A "} 11{1" A "}", "2" A "2{1=3 2'a' 3'('}" };
+    static const char *const bad[] = { "2{1=4 2'a'} 2" A, "11{1{1=1 2'a' 3'('} 1" A "} 11{1" A "}",
+                                       "2" A "2{1=3 2'a' 3'('}" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct world w;
         begin(&w, 0);
         assert_null(take(&w, bad[i], ""));
         assert_int_equal(silence_store_count(w.st), 1);
-        assert_int_equal(silence_store_match(w.st, (struct wire_time){ 20, 0 }, (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, NULL, 0), 0);
+        assert_int_equal(silence_store_match(w.st, (struct wire_time){ 20, 0 },
+                                             (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, NULL, 0),
+                         0);
         end(&w);
     }
 }
@@ -209,13 +261,16 @@ static void a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_o
         int id_bytes;
         long long updated_s, expires_s;
         bool merged, loaded;
-    } cases[] = { { 72, 10, 20, true, true }, { 73, 10, 20, false, false },         { 1, 10, 19, false, true },
-                  { 1, 253370764799, 20, true, true }, { 1, 253370764800, 20, false, true } };
+    } cases[] = { { 72, 10, 20, true, true },
+                  { 73, 10, 20, false, false },
+                  { 1, 10, 19, false, true },
+                  { 1, 253370764799, 20, true, true },
+                  { 1, 253370764800, 20, false, true } };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         begin(&w, 0);
-        struct str bytes = pb_text(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}", cases[i].id_bytes, "",
-                                   cases[i].updated_s, cases[i].expires_s);
+        struct str bytes = pb_text(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}",
+                                   cases[i].id_bytes, "", cases[i].updated_s, cases[i].expires_s);
         w.row.merge(w.st, (struct wire_time){ 20, 0 }, bytes, 10, NULL, NULL);
         assert_int_equal(silence_store_count(w.st), cases[i].merged);
         assert_true(silence_store_load(w.st, bytes, NULL, NULL, &w.err));
@@ -238,14 +293,16 @@ static void merges_are_counted_and_cut_by_the_weight_of_records(void **state)
         assert_int_equal(counter_get(&stats->propagated), 1);
     }
     for (int bytes = 511; bytes <= 512; bytes++) { /* from there on it counts twice */
-        struct str three = pb_text(&w.arena, "{1{9'%*s'}} {1{9'%*s'}} {1{9'%*s'}}", bytes - 6, "", bytes - 6, "", bytes - 6, "");
+        struct str three =
+            pb_text(&w.arena, "{1{9'%*s'}} {1{9'%*s'}} {1{9'%*s'}}", bytes - 6, "", bytes - 6, "", bytes - 6, "");
         assert_int_equal(w.row.merge(w.st, now, three, 2, NULL, NULL), (bytes == 511 ? 2 : 1) * (bytes + 2));
     }
     struct str bad = pb_text(&w.arena, "{1{1'a' 2{1=9}} 2{1=99}} {1{1'b' 2{1=9}} 2{1=99}}");
     assert_int_equal(w.row.merge(w.st, now, bad, 100, NULL, NULL), bad.n / 2);
     assert_true(counter_get(&stats->compile_errors_index) == 1 && counter_get(&stats->compile_errors_load) == 0);
     silence_store_collect(w.st, now);
-    assert_true(gauge_get(&stats->state_size) == 3 && gauge_get(&stats->matcher_index_size) == 2 && gauge_get(&stats->version_index_size) == 2);
+    assert_true(gauge_get(&stats->state_size) == 3 && gauge_get(&stats->matcher_index_size) == 2 &&
+                gauge_get(&stats->version_index_size) == 2);
     assert_true(gauge_get(&stats->expired) == 2);
     silence_store_gc(w.st, (struct wire_time){ 99, 0 }, &(size_t){ 0 }, 10);
     silence_store_collect(w.st, now);

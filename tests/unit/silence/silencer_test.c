@@ -301,9 +301,13 @@ static void each_set_is_matched_by_its_rarest_value(void **state)
     begin(&w);
     for (int i = 0; i < 4200; i++)
         muted(&w, 0, put(&w, i, 0, 900));
-    struct matcher v[] = { { MATCH_EQ, STR("alertname"), STR("A"), NULL }, { MATCH_EQ, STR("instance"), STR("i1"), NULL },
-                           { MATCH_RE, STR("instance"), STR("i2|i3"), NULL }, { MATCH_EQ, STR("alertname"), STR("A"), NULL } };
-    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 2, 2 } }, .sets_count = 2, .ends_at = at(500) };
+    struct matcher v[] = { { MATCH_EQ, STR("alertname"), STR("A"), NULL },
+                           { MATCH_EQ, STR("instance"), STR("i1"), NULL },
+                           { MATCH_RE, STR("instance"), STR("i2|i3"), NULL },
+                           { MATCH_EQ, STR("alertname"), STR("A"), NULL } };
+    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 2, 2 } },
+                                       .sets_count = 2,
+                                       .ends_at = at(500) };
     struct silence_changes c;
     assert_true(silence_store_set(w.silences, at(0), &spec, &w.rng, w.id, &c, &w.err));
     silence_store_apply(w.silences, &c);

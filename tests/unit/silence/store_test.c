@@ -807,8 +807,10 @@ static void what_a_client_may_ask_for_is_bounded(void **state)
     static const struct {
         size_t sets, matchers, annotations;
         bool ok;
-    } cases[] = { { SILENCE_SETS_MAX, 8, SILENCE_ANNOTATIONS_MAX, true }, { SILENCE_SETS_MAX + 1, 1, 0, false },
-                  { 3, SILENCE_MATCHERS_MAX / 6 + 1, 0, false }, { 1, 1, SILENCE_ANNOTATIONS_MAX + 1, false } };
+    } cases[] = { { SILENCE_SETS_MAX, 8, SILENCE_ANNOTATIONS_MAX, true },
+                  { SILENCE_SETS_MAX + 1, 1, 0, false },
+                  { 3, SILENCE_MATCHERS_MAX / 6 + 1, 0, false },
+                  { 1, 1, SILENCE_ANNOTATIONS_MAX + 1, false } };
     static struct matcher v[SILENCE_MATCHERS_MAX / 6 + 1];
     static struct matchers sets[SILENCE_SETS_MAX + 1];
     static struct label notes[SILENCE_ANNOTATIONS_MAX + 1];
@@ -819,7 +821,9 @@ static void what_a_client_may_ask_for_is_bounded(void **state)
         begin(&w);
         for (size_t k = 0; k < cases[i].sets; k++)
             sets[k] = (struct matchers){ v, cases[i].matchers };
-        const struct silence_spec spec = { .sets = sets, .sets_count = cases[i].sets, .ends_at = at(9), .annotations = { notes, cases[i].annotations } };
+        const struct silence_spec spec = {
+            .sets = sets, .sets_count = cases[i].sets, .ends_at = at(9), .annotations = { notes, cases[i].annotations }
+        };
         assert_int_equal(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err), cases[i].ok);
         assert_string_equal(w.err.text, cases[i].ok ? "" : "invalid silence: too many matchers or annotations");
         end(&w);
@@ -836,14 +840,18 @@ static void a_refusal_names_the_first_matcher_that_is_wrong(void **state)
     } rows[] = {
         { MATCHER_CLASSIC, MATCH_EQ, "a.b", "x", "invalid label matcher 1 in set 1: invalid label name \"a.b\"" },
         { MATCHER_FALLBACK, MATCH_NRE, "a", "[", "invalid label matcher 1 in set 1: invalid regular expression \"[\"" },
-        { MATCHER_FALLBACK, MATCH_RE, "a", "x?", "matcher set 1: at least one matcher must not match the empty string" },
+        { MATCHER_FALLBACK, MATCH_RE, "a", "x?",
+          "matcher set 1: at least one matcher must not match the empty string" },
         { MATCHER_FALLBACK, MATCH_EQ, "a.b", "(", "invalid zero end timestamp" },
         { MATCHER_FALLBACK, MATCH_NRE, "a", "x?", "invalid zero end timestamp" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w = { .st = silence_store_new(&(struct silence_options){ .mode = rows[i].mode }) };
-        struct matcher v[] = { m(MATCH_EQ, "b", "x"), m(MATCH_EQ, "c", ""), m(rows[i].op, rows[i].name, rows[i].value), m(MATCH_EQ, "d", "") };
-        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 1, 3 }, { v, 1 } }, .sets_count = 3, .ends_at = WIRE_TIME_ZERO };
+        struct matcher v[] = { m(MATCH_EQ, "b", "x"), m(MATCH_EQ, "c", ""), m(rows[i].op, rows[i].name, rows[i].value),
+                               m(MATCH_EQ, "d", "") };
+        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 2 }, { v + 1, 3 }, { v, 1 } },
+                                           .sets_count = 3,
+                                           .ends_at = WIRE_TIME_ZERO };
         assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
         if (!str_starts(str_from(err_text(&w.err), STR("invalid silence: ").n), str_c(rows[i].want)))
             fail_msg("%s", w.err.text);
@@ -857,7 +865,9 @@ static void an_edit_is_in_place_up_to_the_very_instant(void **state)
     static const struct {
         int64_t start, new_start, new_end;
         bool in_place;
-    } rows[] = { { 0, 0, 50, true }, { 0, 0, 49, false }, { 0, 1, 500, false }, { 100, 50, 50, true }, { 100, 49, 500, false } };
+    } rows[] = {
+        { 0, 0, 50, true }, { 0, 0, 49, false }, { 0, 1, 500, false }, { 100, 50, 50, true }, { 100, 49, 500, false }
+    };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w;
         char id[SILENCE_ID_TEXT + 1] = { 0 };
@@ -920,7 +930,8 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
     assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(20)), at(50)), 0);
     set(&w, 20, "", "x", 60, 500); /* the older ones have left the index with the collection */
     struct str ids[2];
-    assert_int_equal(silence_store_match(w.st, at(200), (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, ids, 2), 3);
+    assert_int_equal(
+        silence_store_match(w.st, at(200), (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }, ids, 2), 3);
     assert_true(str_cmp(ids[0], ids[1]) < 0);
     end(&w);
 }
@@ -929,7 +940,8 @@ static void every_change_moves_the_version_and_states_are_counted(void **state)
 static uint64_t scanned(struct world *w, int64_t now, const char *value)
 {
     const struct silence_stats *stats = silence_store_stats(w->st);
-    const uint64_t before = counter_get(&stats->scanned), skipped = counter_get(&stats->skipped), queries = counter_get(&stats->queries);
+    const uint64_t before = counter_get(&stats->scanned), skipped = counter_get(&stats->skipped),
+                   queries = counter_get(&stats->queries);
     matches(w, now, value);
     const uint64_t n = counter_get(&stats->scanned) - before, count = silence_store_count(w->st);
     assert_int_equal(counter_get(&stats->skipped) - skipped, count > n ? count - n : 0);
@@ -940,7 +952,9 @@ static uint64_t scanned(struct world *w, int64_t now, const char *value)
 static void set_two(struct world *w, struct matcher first, struct matcher second, size_t sets)
 {
     struct matcher v[] = { first, second };
-    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 3 - sets }, { v + 1, 1 } }, .sets_count = sets, .ends_at = at(500) };
+    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 3 - sets }, { v + 1, 1 } },
+                                       .sets_count = sets,
+                                       .ends_at = at(500) };
     silence_changes_deinit(&w->changes);
     assert_true(silence_store_set(w->st, at(0), &spec, &w->rng, w->id, &w->changes, &w->err));
     silence_store_apply(w->st, &w->changes);
@@ -953,8 +967,9 @@ static void a_question_looks_only_at_silences_of_its_values_and_those_without_an
         enum match_op op;
         const char *value;
         uint64_t of_x, of_other;
-    } rows[] = { { MATCH_EQ, "x", 1, 0 }, { MATCH_RE, "y|x", 1, 0 }, { MATCH_RE, "x|", 1, 1 }, { MATCH_RE, "x.*", 1, 1 },
-                 { MATCH_NRE, "y|z", 1, 1 }, { MATCH_NE, "y", 1, 1 }, { MATCH_EQ, "", 1, 1 } };
+    } rows[] = { { MATCH_EQ, "x", 1, 0 },   { MATCH_RE, "y|x", 1, 0 },  { MATCH_RE, "x|", 1, 1 },
+                 { MATCH_RE, "x.*", 1, 1 }, { MATCH_NRE, "y|z", 1, 1 }, { MATCH_NE, "y", 1, 1 },
+                 { MATCH_EQ, "", 1, 1 } };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct world w;
         begin(&w);
@@ -987,7 +1002,8 @@ static void a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired(voi
 static void states_have_upstreams_names(void **state)
 {
     (void)state;
-    assert_true(str_eq(silence_state_text(SILENCE_ACTIVE), STR("active")) && str_eq(silence_state_text(SILENCE_PENDING), STR("pending")) &&
+    assert_true(str_eq(silence_state_text(SILENCE_ACTIVE), STR("active")) &&
+                str_eq(silence_state_text(SILENCE_PENDING), STR("pending")) &&
                 str_eq(silence_state_text(SILENCE_EXPIRED), STR("expired")));
 }
 
