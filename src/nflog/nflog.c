@@ -285,8 +285,11 @@ static void write_record(struct buf *out, const struct nflog_entry *e)
     if (e->group_key.n)
         pb_write_str(out, 1, e->group_key);
     size_t receiver = pb_begin(out, 2);
-    if (e->receiver.name.n)
-        pb_write_str(out, 1, e->receiver.name);
+    if (e->receiver.name.n) { /* YAML's !!binary makes any bytes a name; no reader takes a string that is not UTF-8 */
+        size_t name = pb_begin(out, 1);
+        utf8_append_valid(out, e->receiver.name);
+        pb_end(out, name);
+    }
     if (e->receiver.integration.n)
         pb_write_str(out, 2, e->receiver.integration);
     if (e->receiver.idx)
@@ -305,7 +308,7 @@ void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_r
 {
     buf_str(out, group_key);
     buf_byte(out, ':');
-    buf_str(out, r->name);
+    utf8_append_valid(out, r->name); /* as in the record */
     buf_byte(out, '/');
     buf_str(out, r->integration);
     buf_byte(out, '/');
@@ -384,8 +387,10 @@ static void put(struct nflog *l, struct str key, struct str record, struct wire_
     p->timestamp = timestamp;
     p->expires_at = expires_at;
     struct place *before = map_put(&l->by_key, p->key, p);
+    ASSERT(!before || l->places[before->at] == before); /* N1 */
     p->at = before ? before->at : take_place(l);
     l->places[p->at] = p;
+    ASSERT(l->by_key.count + l->free_count == l->places_count); /* N2 */
     map64_put(&l->by_claim, claim_key(p->key), p);
     mem_free(before);
 }
