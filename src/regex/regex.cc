@@ -157,18 +157,11 @@ bool match_affix(const struct regex *re, struct str s)
         return str_ends(s, middle) && gap_fits(re, simple->lead, str_sub(s, 0, s.n - middle.n));
     if (simple->lead == GAP_NONE)
         return str_starts(s, middle) && gap_fits(re, simple->tail, str_from(s, middle.n));
-    /* Gaps on both sides; where lines matter the gaps could not stand next to a newline, so the text must have the only
-     * ones: rare enough for a scan over all places. */
-    for (size_t at = 0; at + middle.n <= s.n; at++) {
-        size_t found = str_find(str_from(s, at), middle);
-        if (found == STR_NPOS)
-            return false;
-        at += found;
-        if (gap_fits(re, simple->lead, str_sub(s, 0, at)) &&
-            gap_fits(re, simple->tail, str_from(s, at + middle.n)))
-            return true;
-    }
-    return false;
+    /* Gaps on both sides. The first place that leaves room for the lead decides: a later one has less room behind it, and where
+     * lines matter it could only help by taking a newline of this one's middle into the lead. */
+    size_t from = simple->lead == GAP_SOME ? 1 : 0, found = str_find(str_from(s, from), middle);
+    return found != STR_NPOS && gap_fits(re, simple->lead, str_sub(s, 0, from + found)) &&
+           gap_fits(re, simple->tail, str_from(s, from + found + middle.n));
 }
 
 /* A subject with each invalid byte replaced, and where each byte came from; empty if it has none. */

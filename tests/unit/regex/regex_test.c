@@ -287,6 +287,27 @@ static void a_long_text_is_read_once_for_all_replacements(void **state)
     regex_release(re);
 }
 
+static void a_literal_between_gaps_is_searched_once(void **state)
+{
+    (void)state;
+    static const char *const patterns[] = { ".*a.*", ".+a.*", ".*a.+", ".+aa.+", ".*a\na.*", ".+\n.+" };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(patterns); i++) {
+        struct regex *re = compile(patterns[i / 2], REGEX_ANCHORED | (i % 2 ? REGEX_DOTALL : 0));
+        for (unsigned number = 0; number < 4 * 4 * 4 * 4 * 4; number++) {
+            char text[5];
+            size_t n = 0;
+            for (unsigned rest = number; rest; rest /= 4)
+                text[n++] = "aab\n"[rest % 4];
+            assert_int_equal(regex_match(re, str_of(text, n)), regex_find(re, str_of(text, n), 0, NULL, 0));
+        }
+        regex_release(re);
+    }
+    struct buf text = { 0 };
+    buf_printf(&text, "%8000000s\n", ""); /* a search from each place on would take many minutes */
+    assert_false(matches(".* .*", REGEX_ANCHORED, text.p));
+    buf_deinit(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -305,6 +326,7 @@ int main(void)
         cmocka_unit_test(what_would_take_seconds_to_compile_is_refused_before),
         cmocka_unit_test(a_long_text_is_read_once_for_all_replacements),
         cmocka_unit_test(one_program_serves_many_threads),
+        cmocka_unit_test(a_literal_between_gaps_is_searched_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
