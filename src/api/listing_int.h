@@ -32,6 +32,8 @@ struct listing {
     bool prepared;
     struct arena labels;      /* of the alert that is looked at */
 
+    bool *matches;            /* by row, the first `matched`: what the filters say; NULL: ask them */
+    size_t matched;
     const bool *route_passes; /* by route index */
     uint32_t *rows;           /* /alerts: what is listed */
     size_t rows_count;

@@ -8,10 +8,13 @@
 #include "api/time_param.h"
 #include "base/mem.h"
 #include "json/writer.h"
+#include "model/matcher_effort.h"
+#include "regex/effort.h"
 
 #include <stdlib.h>
 
 #define PIECE_BYTES (48 * 1024)
+#define SLICE_STEPS (2 * REGEX_STEPS_MAX)
 
 static const size_t PREFETCH_AHEAD = 8, PREFETCH_BYTES = 320; /* most of an alert */
 
@@ -44,8 +47,30 @@ bool listing_concerns(struct listing *l, const struct dispatch_alert_row *row)
         return false;
     if (l->filters.n == 0)
         return true;
+    if (l->matches)
+        return l->matches[row - l->view->alerts];
     arena_reset(&l->labels);
-    return matchers_match(&l->filters, alert_labels(row->alert, &l->labels));
+    return matchers_match_bounded(&l->filters, alert_labels(row->alert, &l->labels), 1);
+}
+
+/* Filters with expressions are matched first, a slice of the rows at a time. True: that is done. */
+static bool match_slice(struct listing *l)
+{
+    bool any = false;
+    for (size_t i = 0; i < l->filters.n; i++)
+        any = any || l->filters.v[i].re;
+    if (!any || !l->view)
+        return true;
+    if (!l->matches)
+        l->matches = arena_alloc_array(l->arena, l->view->alerts_count, sizeof *l->matches);
+    for (uint64_t steps = 0; l->matched < l->view->alerts_count && steps < SLICE_STEPS; l->matched++) {
+        arena_reset(&l->labels);
+        struct labels ls = alert_labels(l->view->alerts[l->matched].alert, &l->labels);
+        l->matches[l->matched] = matchers_match_bounded(&l->filters, ls, 1);
+        for (size_t i = 0; i < l->filters.n; i++)
+            steps += regex_steps(l->filters.v[i].re, labels_get(ls, l->filters.v[i].name).n);
+    }
+    return l->matched == l->view->alerts_count;
 }
 
 static bool row_passes(struct listing *l, const struct dispatch_alert_row *row)
@@ -336,6 +361,11 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
 {
     struct listing *l = arg;
     l->json.out = out;
+    if (!l->prepared && !match_slice(l)) {
+        if (out->n == 0) /* a piece of white space: others have their turn, and a client that is gone is noticed */
+            buf_byte(out, ' ');
+        return true;
+    }
     if (!l->prepared) {
         listing_prepare(l);
         json_writer_init(&l->json, out);

@@ -9,6 +9,7 @@
 #include "base/map.h"
 #include "base/num.h"
 #include "json/writer.h"
+#include "model/matcher_effort.h"
 
 #define LIMIT_DEFAULT 100
 #define LIMIT_MAX     5000
@@ -126,7 +127,7 @@ static bool labels_pass(const struct matchers *ms, const struct history_event *e
     for (size_t i = 0; ls.n && i < ms->n; i++) {
         if (e->receiver.n && !labels_has(ls, ms->v[i].name))
             continue;
-        if (!matchers_match(&(struct matchers){ .v = &ms->v[i], .n = 1 }, ls))
+        if (!matchers_match_bounded(&(struct matchers){ .v = &ms->v[i], .n = 1 }, ls, ms->n))
             return false;
         judged++;
     }
@@ -239,7 +240,7 @@ static void sort_alerts(struct api_ask *q)
         return;
     for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a))
         if (e.labels.n)
-            map64_put(matchers_match(&ev->filters, e.labels) ? &ev->wanted : &ev->unwanted, labels_fingerprint(e.labels), ev);
+            map64_put(matchers_match_bounded(&ev->filters, e.labels, 1) ? &ev->wanted : &ev->unwanted, labels_fingerprint(e.labels), ev);
     arena_deinit(&a);
     history_view_free(q->history);
     api_ask(q->user, API_HISTORY, history_done);

@@ -12,6 +12,7 @@
 #include "api/time_param.h"
 #include "api/why_int.h"
 #include "model/duration.h"
+#include "model/matcher_effort.h"
 
 #define ALERTS_MAX 3
 #define WAYS_MAX   32 /* of one alert */
@@ -237,7 +238,7 @@ static struct history_event kept_event(struct why *w, const struct history_event
 /* The last alert that had the labels and is over. That one ran out is in the history only after the next flush of its group. */
 static void take_if_meant(struct why *w, struct subject *s, const struct history_event *e)
 {
-    if (!matchers_match(&w->l.filters, e->labels) || (w->wanted && w->wanted != labels_fingerprint(e->labels)))
+    if (!matchers_match_bounded(&w->l.filters, e->labels, 1) || (w->wanted && w->wanted != labels_fingerprint(e->labels)))
         return;
     const struct dispatch_alert_row *row = row_of(w->l.view, labels_fingerprint(e->labels));
     s->ran_out = e->kind != HISTORY_RESOLVED || e->text.n;

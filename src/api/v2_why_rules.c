@@ -6,6 +6,7 @@
 #include "api/v1.h"
 #include "forward/forward.h"
 #include "model/duration.h"
+#include "model/matcher_effort.h"
 
 enum nearness { NO_RULE, QUIET, FAILS, HOLDS };
 
@@ -30,7 +31,7 @@ static bool take(struct search *s, enum nearness nearness, struct labels ls)
     bool dropped = !forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count, external, &s->l->labels, &made, 1, &sent);
     if (dropped)
         forward_relabel(NULL, 0, external, &s->l->labels, &made, 1, &sent);
-    if (!matchers_match(&s->l->filters, sent.labels))
+    if (!matchers_match_bounded(&s->l->filters, sent.labels, 1))
         return false;
     s->nearness = nearness;
     s->dropped = dropped;

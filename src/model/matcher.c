@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "model/matcher_effort.h"
 #include "model/matcher_int.h"
 #include "regex/effort.h"
 
@@ -207,6 +208,19 @@ bool matchers_match(const struct matchers *ms, struct labels ls)
     for (size_t i = 0; i < ms->n; i++)
         if (!matcher_matches(&ms->v[i], ls))
             return false;
+    return true;
+}
+
+bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t shares)
+{
+    uint64_t steps = 0;
+    for (size_t i = 0; i < ms->n; i++) {
+        const struct matcher *m = &ms->v[i];
+        struct str value = labels_get(ls, m->name);
+        steps += regex_steps(m->re, value.n);
+        if (steps * shares > REGEX_STEPS_MAX || !matcher_matches_value(m, value))
+            return false;
+    }
     return true;
 }
 

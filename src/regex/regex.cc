@@ -438,6 +438,21 @@ bool regex_spend(size_t *spent, const struct regex *re, struct err *err)
     return *spent <= REGEX_EFFORT_MAX || err_set(err, ERR_LIMIT, "the regular expressions are too large together");
 }
 
+bool regex_spend_attempt(size_t *spent, const struct regex *re, struct err *err)
+{
+    *spent += re == nullptr ? REGEX_EFFORT_MAX / 8 : 0;
+    return regex_spend(spent, re, err);
+}
+
+uint64_t regex_steps(const struct regex *re, size_t bytes)
+{
+    if (re == nullptr)
+        return 0;
+    if (re->simple.kind == SIMPLE_NONE)
+        return bytes * static_cast<uint64_t>(re->automaton->ProgramSize());
+    return bytes * (uint64_t{1} + re->simple.middle.n); /* regex_find() gives these to RE2, too */
+}
+
 struct str regex_prefix(const struct regex *re)
 {
     return re->simple.prefix;

@@ -9,6 +9,7 @@
 #include "silence/store_int.h"
 
 #include "base/mem.h"
+#include "model/matcher_effort.h"
 
 static const size_t LITERALS_MAX = 256; /* of an expression that is indexed; longer ones go to the rest */
 
@@ -128,9 +129,11 @@ void silence_index_remove(struct index *x, struct entry *e)
 static size_t match_list(const struct index_list *l, struct labels ls, void (*visit)(void *arg, struct entry *e),
                          void *arg)
 {
-    for (size_t i = 0; i < l->n; i++)
-        if (matchers_match(&l->v[i].entry->value->sets[l->v[i].set], ls))
+    for (size_t i = 0; i < l->n; i++) {
+        const struct silence *s = l->v[i].entry->value;
+        if (matchers_match_bounded(&s->sets[l->v[i].set], ls, s->sets_count))
             visit(arg, l->v[i].entry);
+    }
     return l->n;
 }
 

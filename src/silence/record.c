@@ -10,6 +10,7 @@
 
 #include "base/mem.h"
 #include "base/utf8.h"
+#include "model/matcher_effort.h"
 #include "regex/effort.h"
 #include "wire/pb.h"
 #include "wire/pb_time.h"
@@ -539,7 +540,7 @@ bool silence_matches(const struct silence *s, struct labels ls)
     if (s->inert)
         return false;
     for (size_t i = 0; i < s->sets_count; i++)
-        if (matchers_match(&s->sets[i], ls))
+        if (matchers_match_bounded(&s->sets[i], ls, s->sets_count))
             return true;
     return false;
 }

@@ -323,6 +323,46 @@ def the_grpc_port_leaves_descriptors_to_the_others():
     assert held[-1].recv(1) and call(server.port, "GET", "/-/healthy")[0] == 200
 
 
+COSTLY = "[ab]*a" + "[ab]{999}" * 10
+
+
+def a_costly_expression_is_not_tried_on_a_huge_label():
+    """Tried, it would take minutes, and one of the two operators would match."""
+    server = Server(QUIET)
+    huge = os.urandom(1000000).translate(b"ab" * 128).decode()
+    post_alerts(server.port, alert("Huge", {"x": huge}), alert("Small", {"x": "ab"}))
+
+    def mute(pattern, equal):
+        return post_silence(server.port, {**silence({}), "matchers": [{"name": "alertname", "value": ".+", "isRegex": True},
+                                                                      {"name": "x", "value": pattern, "isRegex": True, "isEqual": equal}]})
+
+    def listed(**filters):
+        found = get_json(server.port, "/api/v2/alerts?" + urllib.parse.urlencode(filters))
+        return {a["labels"]["alertname"]: set(a["status"]["silencedBy"]) for a in found}
+    hosts = "|".join(f"host-{i}.example.org" for i in range(2800))
+    mute(COSTLY, True)
+    others, everyday, long_list = mute(COSTLY, False), mute(".*a.*b.*", True), mute(hosts, True)
+    post_alerts(server.port, alert("Later", {"x": huge}), alert("Host", {"x": "host-2799.example.org"}))
+    assert listed() == {"Huge": {everyday}, "Later": {everyday}, "Small": {others, everyday}, "Host": {others, long_list}}
+    for matcher, names in (f'x=~"{COSTLY}"', set()), (f'x!~"{COSTLY}"', {"Small", "Host"}), ('x=~".*a.*b.*"', {"Huge", "Later", "Small"}):
+        assert set(listed(filter=matcher)) == names, matcher[:20]
+
+
+def a_costly_filter_takes_turns_with_other_requests():
+    server = Server(QUIET)
+    post_alerts(server.port, *[alert(str(i), {"x": os.urandom(4000).translate(b"ab" * 128).decode()}) for i in range(2000)])
+    path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": f'x=~"{COSTLY}"'})
+    for packing in "identity", "gzip":
+        with socket.create_connection(("127.0.0.1", server.port), 30) as c:
+            c.sendall(f"GET {path} HTTP/1.1\r\nHost: h\r\nAccept-Encoding: {packing}\r\n\r\n".encode())
+            assert b" 200 " in c.recv(100), "the whole would take minutes"
+    cheap = "c" + COSTLY  # as large, but over at once
+    post_alerts(server.port, alert("One"))
+    found = get_json(server.port, "/api/v2/alerts/groups?" + urllib.parse.urlencode({"filter": f'x=~"{cheap}|"'}))
+    assert [a["labels"]["alertname"] for group in found for a in group["alerts"]] == ["One"]
+    assert server.stop() == 0
+
+
 def every_row_of_the_page_names_a_test_that_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+)` \|$", f.read(), re.M)
@@ -342,4 +382,5 @@ if __name__ == "__main__":
           odd_alerts_of_rules_keep_no_others_from_peers, a_page_of_another_site_sets_no_rules, the_selectors_of_a_querier_s_request_are_bounded_together,
           certificates_that_a_plain_port_cannot_ask_for_let_nobody_in, who_guesses_learns_nothing_from_remembered_passwords,
           costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
+          a_costly_expression_is_not_tried_on_a_huge_label, a_costly_filter_takes_turns_with_other_requests,
           every_row_of_the_page_names_a_test_that_exists])
