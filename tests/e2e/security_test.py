@@ -10,8 +10,9 @@ import select
 import urllib.parse
 
 from harness import *
-from local_servers import Authority
+from local_servers import Authority, text_of, write
 from protobuf_lib import field, varint
+from tsdb_lib import write_request
 
 QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
 SECRET = "$2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C"  # bcrypt of "secret", cost 4
@@ -363,6 +364,30 @@ def a_costly_filter_takes_turns_with_other_requests():
     assert server.stop() == 0
 
 
+def with_a_store(*extra, config=QUIET):
+    return Server(config, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch(), *extra])
+
+
+def push(server, labels, headers=None):
+    body = write_request([({"__name__": "m", **labels}, [(int(time.time() * 1000), 1.0)])])
+    return call(server.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy", **(headers or {})})[0]
+
+
+def query(server, text):
+    status, _, body = call(server.port, "POST", "/api/v1/query", urllib.parse.urlencode({"query": text}),
+                           {"Content-Type": "application/x-www-form-urlencoded"})
+    return status, body.decode()
+
+
+def the_matchers_of_a_selector_are_bounded():
+    server = with_a_store("--web.enable-remote-write-receiver")
+    assert push(server, {"a": "b"}) == 204
+    for matcher, most, refusal in ('a!="%d"', 4095, "more than 4096 matchers"), ('a!~"%d.*"', 256, "more than 256 matchers that search"):
+        for n, status, text in (most, 200, '"a":"b"'), (most + 1, 422, refusal):
+            got = query(server, "m{" + ",".join(matcher % i for i in range(n)) + "}")
+            assert got[0] == status and text in got[1], (matcher, n, got)
+
+
 def every_row_of_the_page_names_a_test_that_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+)` \|$", f.read(), re.M)
@@ -383,4 +408,5 @@ if __name__ == "__main__":
           certificates_that_a_plain_port_cannot_ask_for_let_nobody_in, who_guesses_learns_nothing_from_remembered_passwords,
           costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
           a_costly_expression_is_not_tried_on_a_huge_label, a_costly_filter_takes_turns_with_other_requests,
+          the_matchers_of_a_selector_are_bounded,
           every_row_of_the_page_names_a_test_that_exists])

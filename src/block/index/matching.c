@@ -2,14 +2,19 @@
  *
  * A matcher "matches empty" if it accepts "". A label must be set if any matcher on it rejects "". Matchers that reject ""
  * give lists to intersect; those that accept it on a label that need not be set give lists to subtract, because series
- * without the label count too. Only subtracting matchers: start from all series. */
+ * without the label count too. Only subtracting matchers: start from all series.
+ *
+ * Bounds: nothing stops a selection, and the head's holds up new series; so ERR_LIMIT past MATCHERS_MAX, or once more than SCANS_MAX
+ * of them have to look through the values of their label. */
 #include "block/index/postings.h"
+
+enum { MATCHERS_MAX = 4096, SCANS_MAX = 256 };
 
 struct plan {
     struct postings_source *source;
     struct arena *arena;
     struct postings **take, **drop;
-    size_t take_n, drop_n;
+    size_t take_n, drop_n, scans;
 };
 
 static bool wanted(const void *arg, struct str value)
@@ -25,6 +30,10 @@ static struct postings *union_of_values(struct plan *p, struct str name, struct 
                                         const struct matcher *m, struct err *err)
 {
     struct value_list list = { .arena = p->arena };
+    if (++p->scans > SCANS_MAX) {
+        err_set(err, ERR_LIMIT, "a selector has more than %d matchers that search the values of a label", SCANS_MAX);
+        return NULL;
+    }
     if (!p->source->ops->values(p->source, name, prefix, want, m, &list, err))
         return NULL;
     return postings_union(p->arena, list.v, list.n, err);
@@ -124,6 +133,10 @@ struct postings *postings_for_matchers(struct postings_source *s, struct arena *
 {
     struct plan p = { .source = s, .arena = a };
     bool nothing = false;
+    if (ms->n > MATCHERS_MAX) {
+        err_set(err, ERR_LIMIT, "a selector has more than %d matchers", MATCHERS_MAX);
+        return NULL;
+    }
     p.take = arena_alloc_array(a, ms->n + 1, sizeof(struct postings *));
     p.drop = arena_alloc_array(a, ms->n + 1, sizeof(struct postings *));
     /* Equalities first: they are cheap, and an empty one ends it. */
