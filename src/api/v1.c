@@ -85,6 +85,51 @@ void api_v1_refuse(struct api_call *c, const char *why)
     v1_error(c, 503, "unavailable", "%s", why);
 }
 
+bool v1_hold(struct api_call *c, size_t bytes, struct err *err)
+{
+    struct api_v1_job *j = c->job;
+    if (atomic_load_explicit(&j->stop, memory_order_relaxed))
+        return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
+    j->held_bytes = bytes;
+    return !c->v1->budget.max_bytes || promql_budget_book(&c->v1->budget, &j->booked_bytes, bytes, err);
+}
+
+/* Around a body that outlives its job. */
+struct held_body {
+    http_body_pull *pull;
+    void (*end)(void *arg);
+    void *arg;
+    struct promql_budget *budget;
+    size_t booked_bytes;
+};
+
+static bool pull_held(void *arg, struct buf *out, bool *done)
+{
+    const struct held_body *b = arg;
+    return b->pull(b->arg, out, done);
+}
+
+static void end_held(void *arg)
+{
+    struct held_body *b = arg;
+    if (b->end)
+        b->end(b->arg);
+    promql_budget_keep(b->budget, &b->booked_bytes, 0);
+}
+
+static void pass_holdings_on(struct api_call *c)
+{
+    struct http_response *res = c->res;
+    promql_budget_keep(&c->v1->budget, &c->job->booked_bytes, res->pull ? c->job->held_bytes : 0);
+    if (c->job->booked_bytes == 0)
+        return;
+    struct held_body *b = ARENA_NEW(c->req->arena, struct held_body);
+    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, &c->v1->budget, c->job->booked_bytes };
+    res->pull = pull_held;
+    res->pull_end = end_held;
+    res->pull_arg = b;
+}
+
 void api_v1_end(struct api_call *c)
 {
     struct api_v1_job *j = c->job;
@@ -92,6 +137,7 @@ void api_v1_end(struct api_call *c)
         return;
     if (j->ended)
         j->ended(c);
+    pass_holdings_on(c);
     promql_expr_free(j->expr);
     for (size_t i = 0; i < j->sets_count; i++)
         matchers_deinit(&j->sets[i]);

@@ -122,6 +122,7 @@ struct api_v1_job {
     struct matchers *sets;
     size_t sets_count;
     int64_t per_metric_limit;
+    size_t held_bytes, booked_bytes; /* v1_hold() */
 
     /* how it went, for logs and metrics */
     bool is_query;           /* query or query_range: it has an expression */

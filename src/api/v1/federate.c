@@ -47,15 +47,13 @@ static bool gather(struct api_call *c, struct querier *q, struct newest_list *al
     for (size_t i = 0; ok && i < c->job->sets_count; i++) {
         struct series_set *set;
         struct series *s = NULL;
-        ok = querier_select(q, &c->job->sets[i], NULL, &set, err);
+        ok = v1_hold(c, q->arena->used_bytes, err) && querier_select(q, &c->job->sets[i], NULL, &set, err);
         while (ok && (ok = series_set_next(set, &s, err)) && s) {
             columns_reset(&columns);
-            if (atomic_load_explicit(&c->job->stop, memory_order_relaxed))
-                ok = err_set(err, ERR_TIMEOUT, "query timed out in query execution");
-            else if (q->arena->used_bytes > max)
+            if (q->arena->used_bytes > max)
                 ok = err_set(err, ERR_LIMIT, "more than %zu bytes of series; use narrower selectors", max);
             else
-                ok = series_read(s, q->mint, q->maxt, &columns, err);
+                ok = v1_hold(c, q->arena->used_bytes, err) && series_read(s, q->mint, q->maxt, &columns, err);
             if (ok)
                 take_newest(all, q->arena, s->labels, &columns);
         }

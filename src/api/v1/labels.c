@@ -26,7 +26,7 @@ static bool list_of_labels(struct api_call *c, struct arena *scratch, struct que
         size_t limit = c->job->limit ? c->job->limit + 1 : 0;
         bool ok = c->job->label.p ? querier_label_values(q, c->job->label, ms, limit, &part, err)
                              : querier_label_names(q, ms, limit, &part, err);
-        if (!ok)
+        if (!ok || !v1_hold(c, scratch->used_bytes, err))
             return false;
         struct str *v = arena_alloc_array(scratch, all->n + part.n + 1, sizeof *v);
         if (all->n)
@@ -62,6 +62,7 @@ static void work_labels(struct api_call *c)
             v[i] = arena_str(c->req->arena, all.v[i]);
         keep_warnings(c, q);
         querier_close(q);
+        ok = ok && v1_hold(c, c->req->arena->used_bytes, &err);
         if (ok)
             v1_answer_strs(c, (struct strs){ v, all.n }, truncated);
     }
@@ -149,19 +150,19 @@ static bool list_of_series(struct api_call *c, struct querier *q, struct arena *
         const struct select_hints hints = { .limit = c->job->limit ? c->job->limit + 1 : 0, .function = STR("series") };
         struct series_set *set;
         struct series *s;
-        if (!querier_select(q, &c->job->sets[i], &hints, &set, err))
+        if (!v1_hold(c, keep->used_bytes, err) || !querier_select(q, &c->job->sets[i], &hints, &set, err))
             return false;
         for (;;) {
             if (!series_set_next(set, &s, err))
                 return false;
             if (!s)
                 break;
-            if (atomic_load_explicit(&c->job->stop, memory_order_relaxed))
-                return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
             if (keep->used_bytes > memory_max(c))
                 return err_set(err, ERR_LIMIT, "more than %zu bytes of series; use limit or narrower selectors", memory_max(c));
             MEM_RESERVE(all->v, all->capacity, all->n + 1);
             all->v[all->n++] = labels_copy(keep, s->labels);
+            if (!v1_hold(c, keep->used_bytes + all->n * sizeof *all->v, err))
+                return false;
         }
     }
     if (all->n)

@@ -69,5 +69,8 @@ void v1_run(struct api_call *c, void (*work)(struct api_call *c)); /* goes on in
 void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c)); /* the same, and never shed */
 void v1_run_write(struct api_call *c, void (*work)(struct api_call *c)); /* the same, on a thread for writes */
 void v1_run_read(struct api_call *c, void (*work)(struct api_call *c));  /* .. for remote reads */
+/* The job has so much memory now, of what all queries share; what it said last counts until a pulled answer is taken or given up.
+ * To be said now and then: ERR_LIMIT, or ERR_TIMEOUT if the job is to stop. */
+MUST_CHECK bool v1_hold(struct api_call *c, size_t bytes, struct err *err);
 
 #endif

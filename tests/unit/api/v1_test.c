@@ -295,6 +295,62 @@ static void own_metrics_are_protobufs_in_json(void **state)
     metric_registry_free(v.registry);
 }
 
+static void lists_count_among_what_queries_have_until_they_are_taken(void **state)
+{
+    (void)state;
+    static const char *const paths[] = { "/series", "/label/__name__/values" };
+    struct storage *st = memory_storage_new();
+    struct appender *ap;
+    struct err err = { 0 };
+    struct buf name = { 0 };
+    assert_true(storage_appender(st, NULL, &ap, &err));
+    put(ap, "small", NOW, NULL);
+    for (int i = 0; i < 17; i++, buf_reset(&name)) {
+        buf_printf(&name, "%1048576d", i);
+        put(ap, name.p, NOW, NULL);
+    }
+    assert_true(append_commit(ap, &err));
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++) {
+        struct arena a;
+        arena_init(&a, ARENA_NO_LIMIT);
+        struct api_v1 v = { .storage = st, .run = run_at_once, .budget.max_bytes = 30000000 };
+        const struct http_request req = { .arena = &a, .method = STR("GET"), .query = STR("match[]={__name__!=\"\"}") };
+        struct http_response untaken = { 0 };
+        struct api_call c = { .req = &req, .res = &untaken, .v1 = &v, .now = wire_time_from_ms(NOW), .finish = finish };
+        http_request_params(&req, &c.params);
+        api_v1_handle(&c, str_c(paths[i]));
+        size_t held = v.budget.used_bytes;
+        assert_in_range(held, 17 << 20, 18 << 20);
+        check_of(&v, paths[i], req.query.p, 422,
+                 "{\"status\":\"error\",\"errorType\":\"execution\","
+                 "\"error\":\"all queries together need more than 30000000 bytes of memory\"}");
+        check_of(&v, paths[i], "match[]=small", 200, i ? OK("[\"small\"]") : OK("[{\"__name__\":\"small\"}]"));
+        assert_int_equal(v.budget.used_bytes, held);
+        untaken.pull_end(untaken.pull_arg);
+        assert_int_equal(v.budget.used_bytes, 0);
+        arena_deinit(&a);
+    }
+    buf_deinit(&name);
+    memory_storage_free(st);
+}
+
+static void run_stopped(void *arg, struct api_call *c)
+{
+    c->job->stop = PROMQL_CANCELLED;
+    run_at_once(arg, c);
+}
+
+static void selectors_that_find_nothing_stop_with_their_client_too(void **state)
+{
+    (void)state;
+    static const char *const paths[] = { "/series", "/labels" };
+    struct api_v1 v = { .storage = store(), .run = run_stopped };
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++)
+        check_of(&v, paths[i], "match[]=none", 503,
+                 "{\"status\":\"error\",\"errorType\":\"timeout\",\"error\":\"query timed out in query execution\"}");
+    memory_storage_free(v.storage);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -309,6 +365,8 @@ int main(void)
         cmocka_unit_test(a_failed_reload_is_a_notification_until_one_succeeds),
         cmocka_unit_test(replay_is_told_in_segments),
         cmocka_unit_test(own_metrics_are_protobufs_in_json),
+        cmocka_unit_test(lists_count_among_what_queries_have_until_they_are_taken),
+        cmocka_unit_test(selectors_that_find_nothing_stop_with_their_client_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
