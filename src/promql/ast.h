@@ -140,6 +140,7 @@ struct promql_node {
             const struct promql_function *fn;
             struct promql_node **args;
             size_t args_count;
+            struct regex *re; /* of label_replace(); NULL: it does not compile, which is an error of the run */
         } call;
         struct {
             enum promql_aggregation op;

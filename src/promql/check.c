@@ -55,7 +55,11 @@ static bool check_call(struct parser *p, struct promql_node *n)
             return parse_fail(p, arg->start, "expected type %.*s in call to function \"%s\", got %.*s",
                               STR_ARG(promql_type_documented(want)), fn->name, STR_ARG(promql_type_documented(arg->type)));
     }
-    return true;
+    if (!str_eq(str_c(fn->name), STR("label_replace")))
+        return true;
+    const struct promql_node *pattern = promql_unparen(n->u.call.args[4]);
+    struct err ignored;
+    return parse_regex(p, pattern->u.string.value, 0, pattern->start, &n->u.call.re, &ignored);
 }
 
 static bool check_aggregate(struct parser *p, struct promql_node *n)

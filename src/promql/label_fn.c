@@ -1,6 +1,8 @@
 /* Functions on labels, and sorting: label_replace, label_join, sort, sort_by_label. */
 #include "promql/eval_int.h"
 
+#include "regex/effort.h"
+
 #include <math.h>
 #include <stdlib.h>
 
@@ -10,7 +12,7 @@ struct relabeling {
     struct eval *ev;
     size_t n;
     struct str dst;
-    struct regex *re; /* label_replace */
+    const struct regex *re; /* label_replace */
     struct str src, replacement;
     const struct promql_node *call; /* label_join */
     struct vector out;
@@ -41,6 +43,9 @@ static bool replace_one(void *arg, struct column *c)
     size_t count = regex_groups_count(r->re);
     struct str value = labels_get(c->labels, r->src);
     count = count > GROUPS_MAX ? GROUPS_MAX : count;
+    if (regex_steps(r->re, value.n) > REGEX_STEPS_MAX)
+        return err_set(r->ev->err, ERR_LIMIT,
+                       "a label value of %zu bytes is too long for the regular expression of label_replace()", value.n);
     if (!regex_find(r->re, value, 0, groups, count))
         return vector_add(r->ev, &r->out, column_keep(r->ev, c, r->n));
     struct buf b = { .limit_bytes = VALUE_BYTES_MAX };
@@ -74,17 +79,13 @@ static bool relabel_run(struct relabeling *r, const struct frame *f, const struc
 
 bool fn_label_replace(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)
 {
-    struct relabeling r = { .ev = ev, .n = f->n, .dst = string_arg(n, 1), .replacement = string_arg(n, 2), .src = string_arg(n, 3) };
-    struct str text = string_arg(n, 4);
-    struct err err = { 0 };
-    r.re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL, &err);
+    struct relabeling r = { .ev = ev, .n = f->n, .dst = string_arg(n, 1), .replacement = string_arg(n, 2), .src = string_arg(n, 3),
+                            .re = n->u.call.re };
     if (!r.re)
-        return eval_fail(ev, "invalid regular expression in label_replace(): %.*s", STR_ARG(text));
-    bool ok = label_name_is_utf8(r.dst) ||
-              eval_fail(ev, "invalid destination label name in label_replace(): %.*s", STR_ARG(r.dst));
-    ok = ok && relabel_run(&r, f, n->u.call.args[0], replace_one, emit, arg);
-    regex_release(r.re);
-    return ok;
+        return eval_fail(ev, "invalid regular expression in label_replace(): %.*s", STR_ARG(string_arg(n, 4)));
+    if (!label_name_is_utf8(r.dst))
+        return eval_fail(ev, "invalid destination label name in label_replace(): %.*s", STR_ARG(r.dst));
+    return relabel_run(&r, f, n->u.call.args[0], replace_one, emit, arg);
 }
 
 bool fn_label_join(struct eval *ev, const struct frame *f, const struct promql_node *n, column_emit *emit, void *arg)

@@ -212,18 +212,20 @@ static void matcher_add(struct parser *p, struct matcher_list *l, struct matcher
     l->v[l->n++] = m;
 }
 
+bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at, struct regex **re, struct err *why)
+{
+    struct promql_expr *e = p->e;
+    MEM_RESERVE(e->regexes, e->regexes_capacity, e->regexes_count + 1);
+    e->regexes[e->regexes_count++] = *re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL | flags, why);
+    return regex_spend_attempt(&p->regex_effort, *re, why) || parse_fail(p, at, "%s", why->text);
+}
+
 static bool compile(struct parser *p, struct matcher *m, uint32_t at)
 {
     if (m->op != MATCH_RE && m->op != MATCH_NRE)
         return true;
-    struct err err = { 0 };
-    m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL | REGEX_ALONE, &err);
-    if (!m->re)
-        return parse_fail(p, at, "%s", err.text);
-    struct promql_expr *e = p->e;
-    MEM_RESERVE(e->regexes, e->regexes_capacity, e->regexes_count + 1);
-    e->regexes[e->regexes_count++] = m->re;
-    return regex_spend(&p->regex_effort, m->re, &err) || parse_fail(p, at, "%s", err.text);
+    struct err why = { 0 };
+    return parse_regex(p, m->value, REGEX_ALONE, at, &m->re, &why) && (m->re || parse_fail(p, at, "%s", why.text));
 }
 
 static bool parse_matcher(struct parser *p, struct matcher_list *l)
@@ -836,15 +838,23 @@ static bool parse_begin(struct str text, unsigned features, struct parser *p, st
 
 struct promql_expr *promql_parse(struct str text, unsigned features, struct err *err)
 {
+    return promql_parse_within(text, features, &(size_t){ 0 }, err);
+}
+
+struct promql_expr *promql_parse_within(struct str text, unsigned features, size_t *effort, struct err *err)
+{
     struct parser p;
     if (!parse_begin(text, features, &p, err))
         return NULL;
+    p.regex_effort = *effort;
     if (parse_peek(&p)->kind == T_EOF)
         parse_fail(&p, 0, "no expression found in input");
     struct promql_node *n = p.failed ? NULL : parse_expr(&p, 0);
     if (n && parse_peek(&p)->kind != T_EOF)
         parse_unexpected(&p, NULL, NULL);
-    if (n && !p.failed && parse_check(&p, n)) {
+    bool ok = n && !p.failed && parse_check(&p, n);
+    *effort = p.regex_effort;
+    if (ok) {
         p.e->root = n;
         return p.e;
     }

@@ -10,7 +10,7 @@ struct promql_expr {
     struct str text;
     unsigned features;
     struct promql_node *root;
-    struct regex **regexes; /* of selectors, released with the expression */
+    struct regex **regexes; /* released with the expression */
     size_t regexes_count, regexes_capacity;
 };
 
@@ -30,6 +30,8 @@ bool parse_fail(struct parser *p, uint32_t at, const char *fmt, ...) PRINTF_LIKE
 /* ERR_INVALID "LINE:COL: parse error: <message>". */
 void parse_error_at(struct err *err, struct str text, uint32_t at, struct str message);
 struct promql_node *parse_node(struct parser *p, enum promql_kind kind, enum promql_type type, uint32_t start);
+/* An anchored expression that lives as long as p->e; *re NULL and *why if it does not compile. False: all together are too large. */
+MUST_CHECK bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at, struct regex **re, struct err *why);
 /* Types and arguments of the whole tree, upstream's checkAST. */
 MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
 /* Durations: duration_expr.c. `offset` reads what may follow offset, else what may stand in []. */

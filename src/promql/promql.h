@@ -58,6 +58,8 @@ void promql_list_features(unsigned features, promql_feature_visit *visit, void *
 struct promql_expr;
 /* NULL and ERR_INVALID "LINE:COL: parse error: ..." (also in err->line, err->column), ERR_LIMIT if the text is too long. */
 MUST_CHECK struct promql_expr *promql_parse(struct str text, unsigned features, struct err *err);
+/* The same for one of several whose regular expressions are bounded together (regex/effort.h); *effort grows by failures, too. */
+MUST_CHECK struct promql_expr *promql_parse_within(struct str text, unsigned features, size_t *effort, struct err *err);
 void promql_expr_free(struct promql_expr *e);
 const struct promql_node *promql_root(const struct promql_expr *e);
 struct str promql_text(const struct promql_expr *e); /* as it was parsed */

@@ -4,6 +4,7 @@
 #include "base/map.h"
 #include "base/utf8.h"
 #include "model/config_types.h"
+#include "regex/effort.h"
 #include "template/template.h"
 
 /* ---- The table ---- */
@@ -81,6 +82,7 @@ struct check {
     const struct rule_file_group *group;
     const struct rule_file_rule *rule;
     size_t rule_number; /* from 1 */
+    size_t effort;      /* of regular expressions: a rule's, or all of a group that a client has posted */
 };
 
 static void PRINTF_LIKE(2, 3) refuse(struct check *c, const char *fmt, ...)
@@ -134,7 +136,11 @@ static void check_expression(struct check *c)
         refuse_rule(c, expr, NULL, STR("field 'expr' must be set in rule"));
         return;
     }
-    struct promql_expr *e = promql_parse(expr->s, c->options->features, &err);
+    if (!c->options->is_group)
+        c->effort = 0;
+    if (c->effort > REGEX_EFFORT_MAX) /* refused already */
+        return;
+    struct promql_expr *e = promql_parse_within(expr->s, c->options->features, &c->effort, &err);
     if (!e)
         refuse_rule(c, expr, NULL, arena_printf(&c->f->arena, "could not parse expression: %s", err.text));
     promql_expr_free(e);

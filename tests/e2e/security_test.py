@@ -388,6 +388,27 @@ def the_matchers_of_a_selector_are_bounded():
             assert got[0] == status and text in got[1], (matcher, n, got)
 
 
+def label_replace_is_bounded_like_a_selector():
+    server = with_a_store()
+    one = "".join(c + "{0,1000}" for c in "abcdefgh")
+    for n, status in (1, 200), (4, 400):
+        assert query(server, "label_replace(" * n + "vector(1)" + f', "a", "b", "c", "{one}")' * n)[0] == status, n
+    assert query(server, "label_replace(" * 500 + "vector(1)" + ', "a", "$2", "c", "(.*):([0-9]+)"' ")" * 500)[0] == 200
+    long = 'label_replace(vector(1), "x", "' + "ab" * 50000 + '", "", "")'
+    assert query(server, f'label_replace({long}, "x", "$1", "x", "(a.).*")')[0] == 200
+    assert "too long for the regular expression" in query(server, f'label_replace({long}, "y", "", "x", "{COSTLY}")')[1]
+
+
+def the_expressions_of_a_posted_group_are_bounded_together():
+    def group(n, expr):
+        return {"name": "g", "interval": "1h", "rules": [{"record": f"r{i}", "expr": expr} for i in range(n)]}
+    costly = 'm{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
+    server = with_a_store(config=QUIET + f"rule_files: [{write(scratch() + '/rules.yml', json.dumps({'groups': [group(4, costly)]}))}]\n")
+    for n, expr, status in (1000, costly, 400), (1000, costly + " +", 400), (1, costly, 202), (300, 'm{code=~"5..",a=~"[a-z]+-.*"}', 202):
+        got, _, body = call(server.port, "POST", "/config/v1/rules/n", group(n, expr))
+        assert got == status and (b"too large together" in body) == (status == 400), (n, got, body[:300])
+
+
 def every_row_of_the_page_names_a_test_that_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+)` \|$", f.read(), re.M)
@@ -409,4 +430,5 @@ if __name__ == "__main__":
           costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
           a_costly_expression_is_not_tried_on_a_huge_label, a_costly_filter_takes_turns_with_other_requests,
           the_matchers_of_a_selector_are_bounded,
+          label_replace_is_bounded_like_a_selector, the_expressions_of_a_posted_group_are_bounded_together,
           every_row_of_the_page_names_a_test_that_exists])
