@@ -191,7 +191,8 @@ static void run(struct query_job *job)
 
 static bool is_wanted(struct query_job *job)
 {
-    return !atomic_load(&container_of(job, struct turn, job)->rules->stopping);
+    const struct turn *t = container_of(job, struct turn, job);
+    return !atomic_load(&t->rules->stopping) && (t->work.retires || !rule_group_in_the_way(t->work.group));
 }
 
 static void refuse(struct query_job *job, const char *why)

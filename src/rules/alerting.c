@@ -98,9 +98,11 @@ static bool candidates_of(struct rule_eval *e, const struct rule_elements *found
         struct labels ls = alerting_labels(e, x);
         out[i] = (struct candidate){ .labels = ls, .annotations = texts_annotations(e, x), .v = x->h ? 0 : x->v,
                                      .key = series_key_of(&e->scratch, e->group->spec.seed, ls).a };
-        ok = !map64_put(&seen, out[i].key, e);
+        ok = !map64_put(&seen, out[i].key, e) && !rule_stopped(e->world);
     }
     map64_deinit(&seen);
+    if (rule_stopped(e->world)) /* a label that was cut short would make another alert */
+        return err_set(err, ERR_CANCELLED, "evaluation was canceled in template expansion");
     return ok || err_set(err, ERR_INVALID, "vector contains metrics with the same labelset after applying alert labels");
 }
 

@@ -253,7 +253,7 @@ static int64_t floor_ms(rule_time t)
     return t / RULE_NS_PER_MS - (t % RULE_NS_PER_MS < 0);
 }
 
-static bool stopped(const struct rule_world *w)
+bool rule_stopped(const struct rule_world *w)
 {
     return w->query.stop && atomic_load_explicit(w->query.stop, memory_order_relaxed) == PROMQL_CANCELLED;
 }
@@ -271,7 +271,7 @@ struct turn_run {
 static void run_rule(struct turn_run *t, const struct rule_world *w, size_t i)
 {
     struct rule_eval e = { .group = t->group, .rule = &t->group->rules[i], .world = w, .turn = t->turn, .query_ms = t->query_ms };
-    if (stopped(w))
+    if (rule_stopped(w))
         return;
     evaluate_rule(&e);
     atomic_fetch_add(&t->samples, e.failed ? 0 : e.samples);
@@ -317,6 +317,7 @@ void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const
     struct err err = { 0 };
     int64_t query_ms = floor_ms(turn->at - query_offset_ms(g, w) * RULE_NS_PER_MS);
     struct turn_run t = { .group = g, .world = w, .turn = turn, .query_ms = query_ms };
+    g->template_steps = 0;
     if (w->side_by_side && g->spec.rules_count > 1)
         run_side_by_side(&t);
     else
@@ -416,6 +417,11 @@ void rule_group_retire(struct rule_group *g, const struct rule_world *w, rule_ti
 bool rule_group_of_api(const struct rule_group *g)
 {
     return g->spec.of_api;
+}
+
+bool rule_group_in_the_way(const struct rule_group *g)
+{
+    return g->spec.of_api && g->superseded;
 }
 
 struct str rule_group_file(const struct rule_group *g)

@@ -172,6 +172,7 @@ static void succeed(struct schedule *old, struct schedule *s, rule_time now)
 
 static void keep_old(struct rule_manager *m, struct schedule *s)
 {
+    s->group->superseded = true;
     MEM_RESERVE(m->old, m->old_capacity, m->old_count + 1);
     m->old[m->old_count++] = s;
 }

@@ -271,7 +271,7 @@ bool restore_alerts(struct rule_group *g, const struct rule_world *w, const stru
         struct err err = { 0 };
         if (!e.rule->spec.is_alert || e.rule->restored)
             continue;
-        if (e.rule->failed) {
+        if (e.rule->failed || rule_stopped(w)) { /* a cancelled turn leaves rules out */
             all = false;
             continue;
         }

@@ -139,6 +139,8 @@ void rule_group_retire(struct rule_group *g, const struct rule_world *w, rule_ti
 struct str rule_group_file(const struct rule_group *g);
 struct str rule_group_name(const struct rule_group *g);
 bool rule_group_of_api(const struct rule_group *g);
+/* A group of the API that was replaced or removed: its turn keeps changes waiting, and should be cancelled. Any thread. */
+bool rule_group_in_the_way(const struct rule_group *g);
 
 /* ---- reading ---- */
 

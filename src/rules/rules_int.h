@@ -90,6 +90,8 @@ struct rule_group {
     struct written_list stale;          /* series of rules that are gone */
     struct shared_reads reads;
     struct rule_counters counters;
+    _Atomic uint64_t template_steps; /* of this turn, beyond each rendering's own; counted for groups of the API */
+    atomic_bool superseded;          /* replaced or removed */
 
     struct lock lock; /* guards what readers see. Rank: leaf */
     double evaluation_s;
@@ -109,10 +111,12 @@ struct rule_eval {
     size_t labels_capacity;
     size_t samples;
     size_t begun; /* the query that runs */
+    uint64_t own_steps; /* left to the rendering that runs */
     bool refused; /* the store did not take all; the rule is not well, but has been evaluated */
     bool failed;
 };
 
+bool rule_stopped(const struct rule_world *w); /* the turn is cancelled */
 void rule_report(const struct rule_eval *e, const char *what, const struct err *err, const struct promql_stats *stats);
 /* Asks expr at query_ms or, for templates, at the turn itself. The elements live as long as *result, which may be NULL, and e->arena. */
 MUST_CHECK bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms, struct promql_result **result,

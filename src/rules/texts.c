@@ -2,8 +2,14 @@
  * definitions of $labels, $value and so on, which errors count in their columns. A text that fails is replaced by what went
  * wrong, and the alert goes on.
  *
- * Most texts have no action; they are not rendered at all. A rule keeps a renderer, and with it the parsed form of its texts. */
+ * Most texts have no action; they are not rendered at all. A rule keeps a renderer, and with it the parsed form of its texts.
+ *
+ * Bounds: each rendering has those of template.h. In a group of the API it has OWN_STEPS for itself, which ordinary texts do not
+ * use up however many alerts there are; what goes beyond comes out of TEMPLATE_STEPS_MAX for the whole turn. */
 #include "rules/rules_int.h"
+
+#define OWN_STEPS   2048
+#define QUERY_STEPS 512 /* what a query is worth */
 
 #define VARIABLES                                                                                                     \
     "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
@@ -67,7 +73,22 @@ static const struct tval_class data_class = {
     .kind = TVAL_STRUCT, .fields = data_fields, .fields_count = ARRAY_LEN(data_fields),
 };
 
-/* ---- queries of templates ---- */
+/* ---- what templates ask of the rule ---- */
+
+static bool spend(void *arg, uint64_t steps, struct err *err)
+{
+    struct rule_eval *e = arg;
+    if (rule_stopped(e->world))
+        return err_set(err, ERR_CANCELLED, "rendering canceled");
+    uint64_t own = steps < e->own_steps ? steps : e->own_steps, shared = steps - own;
+    e->own_steps -= own;
+    if (shared == 0 || !e->group->spec.of_api)
+        return true;
+    if (e->world->query.stop && *e->world->query.stop == PROMQL_TIMED_OUT) /* few steps, but slow ones */
+        shared = TEMPLATE_STEPS_MAX;
+    return (e->group->template_steps += shared) < TEMPLATE_STEPS_MAX ||
+           err_set(err, ERR_LIMIT, "the templates of the group take too many steps together");
+}
 
 static struct tval copy_value(struct arena *a, const struct rule_element *x)
 {
@@ -83,6 +104,8 @@ static bool query(void *arg, struct tval_call *c, struct str text, struct tval *
     struct rule_eval *e = arg;
     struct promql_result *result = NULL;
     struct rule_elements found;
+    if (!spend(e, QUERY_STEPS, err))
+        return false;
     struct promql_expr *expr = promql_parse(text, e->world->query.features, err);
     bool ok = expr && rule_query(e, expr, e->turn->at / RULE_NS_PER_MS, &result, &found, err);
     if (ok) {
@@ -128,18 +151,23 @@ void texts_init(struct rule *r, struct arena *a)
 static struct str render(struct rule_eval *e, const struct alert_data *data, struct str text)
 {
     const struct rule_world *w = e->world;
-    const struct template_hooks hooks = { .arg = e, .query = query, .external_url = w->external_url,
+    const struct template_hooks hooks = { .arg = e, .spend = spend, .query = query, .external_url = w->external_url,
                                           .path_prefix = w->path_prefix };
     const struct str name_parts[] = { STR("__alert_"), e->rule->spec.name };
+    struct arena values; /* not the rule's: there they would add up, alert by alert */
+    arena_init(&values, ARENA_NO_LIMIT);
     const struct template_run run = {
         .data = tval_ref(&data_class, data, 0), .now = wire_time_from_ms(e->turn->at / RULE_NS_PER_MS),
-        .name = arena_concat(&e->arena, name_parts, ARRAY_LEN(name_parts)), .arena = &e->arena, .hooks = &hooks,
+        .name = arena_concat(&e->arena, name_parts, ARRAY_LEN(name_parts)), .arena = &values, .hooks = &hooks,
     };
     struct buf out = { 0 };
     struct err err = { 0 };
+    e->own_steps = OWN_STEPS;
     bool ok = template_render_text(e->rule->renderer, &run, text, &out, &err);
-    stats_expansion(e->group, !ok);
-    if (!ok) {
+    arena_deinit(&values);
+    bool failed = !ok && !rule_stopped(w);
+    stats_expansion(e->group, failed);
+    if (failed) {
         const char *doing = str_contains(err_text(&err), STR(": executing \"")) ? "executing" : "parsing";
         err_wrap(&err, "error %s template %.*s", doing, STR_ARG(run.name));
         rule_report(e, "Expanding alert template failed", &err, NULL);

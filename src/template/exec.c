@@ -8,8 +8,8 @@
  *     walking call each other at every step; they share one file so that the compiler sees both.
  *
  * Bounds: steps (nodes walked, commands run, rounds of loops), memory of the arena, bytes of output, depth of
- * nesting. Cancellation is looked at every POLL_STEPS, memory after each call; what a single function may make is bounded
- * by call_buf(), the output by the limit of its buffer. */
+ * nesting. hooks->spend is told every POLL_STEPS, memory is looked at after each call; what a single function may make is
+ * bounded by call_buf(), the output by the limit of its buffer. */
 #include "template/depth_int.h"
 #include "template/exec_int.h"
 #include "template/func_int.h"
@@ -30,7 +30,7 @@ struct exec {
     size_t vars_base;
 };
 
-#define POLL_STEPS 256 /* cancel is looked at every so many steps */
+#define POLL_STEPS 256
 #define ARGS_INLINE 4
 
 /* walk() is in the stack once for each level: what is large stays out of its frame. */
@@ -73,7 +73,7 @@ static bool fail_limit(struct exec *x, const char *what)
 }
 
 /* The rare part of take_steps(). */
-static bool steps_end(struct exec *x, uint32_t n)
+static NOINLINE bool steps_end(struct exec *x, uint32_t n)
 {
     struct exec_budget *b = &x->shared->budget;
     if (b->steps_left < n)
@@ -81,13 +81,12 @@ static bool steps_end(struct exec *x, uint32_t n)
     b->steps_left -= n;
     if (x->out->overflow)
         return fail_limit(x, "the output is too large");
-    const struct template_run *run = x->shared->run;
-    if (run->cancel && atomic_load_explicit(run->cancel, memory_order_relaxed)) {
-        fail(x, "rendering canceled");
-        x->err->code = ERR_CANCELLED;
-        return false;
-    }
-    return true;
+    struct err why;
+    if (call_spend(&x->call, 0, &why))
+        return true;
+    fail(x, "%s", why.text);
+    x->err->code = why.code;
+    return false;
 }
 
 static inline bool take_steps(struct exec *x, uint32_t n)

@@ -16,7 +16,7 @@ struct tree *scope_find(const struct scope *s, struct str name); /* NULL if not 
 
 /* One rendering and those nested in it (route labels): what they share. */
 struct exec_budget {
-    uint64_t steps_left;
+    uint64_t steps_left, steps_told; /* the latter: what was left when the hook heard last */
     size_t memory_bytes_max; /* of the arena, past what was used when it began */
     size_t memory_bytes_start;
     uint32_t depth;

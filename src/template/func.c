@@ -47,6 +47,14 @@ bool call_fail(struct err *err, const char *fmt, ...)
     return false;
 }
 
+bool call_spend(struct tval_call *c, uint64_t more, struct err *err)
+{
+    struct exec_shared *shared = call_shared(c);
+    uint64_t taken = shared->budget.steps_told - shared->budget.steps_left;
+    shared->budget.steps_told = shared->budget.steps_left;
+    return !shared->hooks->spend || shared->hooks->spend(shared->hooks->arg, taken + more, err);
+}
+
 #define KEPT_BYTES_MIN 1024
 #define BYTES_PER_STEP 128 /* what takes no memory must still come to an end */
 

@@ -38,6 +38,9 @@ MUST_CHECK bool call_result(struct tval_call *c, struct buf *b, struct tval *out
 const struct template_run *call_run(const struct tval_call *c);
 const struct template_hooks *call_hooks(const struct tval_call *c); /* never NULL */
 
+/* Tells hooks->spend of the steps so far, and of `more` that the rendering's own bound does not count. */
+MUST_CHECK bool call_spend(struct tval_call *c, uint64_t more, struct err *err);
+
 struct regex;
 /* A compiled expression, cached by the renderer; NULL with err if it is bad. Valid until the next call. */
 struct regex *call_regex(struct tval_call *c, struct str text, struct err *err);

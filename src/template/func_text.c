@@ -4,7 +4,7 @@
 
 #include "base/utf8.h"
 #include "http/url.h"
-#include "regex/regex.h"
+#include "regex/effort.h"
 #include "wire/base64.h"
 
 #include <stdlib.h>
@@ -183,11 +183,14 @@ FUNC(string_slice)
     return true;
 }
 
+/* A search is worth a step for so many of regex_steps(), which most never take. */
+#define REGEX_STEPS_PER_STEP 32
+
 FUNC(match)
 {
     (void)args_count;
     struct regex *re = call_regex(c, args[0].v.s, err);
-    if (!re)
+    if (!re || !call_spend(c, regex_steps(re, args[1].v.s.n) / REGEX_STEPS_PER_STEP, err))
         return false;
     *out = tval_bool(regex_match(re, args[1].v.s));
     return true;
@@ -201,6 +204,9 @@ FUNC(replace_all)
     struct regex *re = call_regex(c, args[0].v.s, err);
     if (!re)
         return err_wrap(err, "regexp: Compile(`%.*s`)", STR_ARG(args[0].v.s));
+    size_t n = args[2].v.s.n, searches = 1 + n / 64; /* each may read to the end before it takes a short match */
+    if (!call_spend(c, regex_steps(re, n) / REGEX_STEPS_PER_STEP * searches, err))
+        return false;
     call_buf(c, &b);
     regex_replace_all(re, args[2].v.s, args[1].v.s, &b);
     return call_result(c, &b, out, err);

@@ -12,12 +12,16 @@
 #include "template/html_int.h"
 
 #include "base/mem.h"
-#include "regex/regex.h"
+#include "regex/effort.h"
+
+#include <stdatomic.h>
 
 #define SET_BYTES_MAX     (256u * 1024 * 1024)
 #define CACHE_TEXTS_MAX   4096
 #define CACHE_BYTES_MAX   (64u * 1024 * 1024)
 #define CACHE_REGEXES_MAX 256
+#define COMPILE_STEPS     4096 /* what any compilation is worth; paid before it */
+#define STEPS_PER_EFFORT  16
 
 struct template_set {
     atomic_uint refs;
@@ -244,10 +248,13 @@ struct regex *call_regex(struct tval_call *c, struct str text, struct err *err)
         return re;
     if (r->regexes.count >= CACHE_REGEXES_MAX)
         drop_regexes(r);
+    if (!call_spend(c, COMPILE_STEPS, err))
+        return NULL;
     re = regex_compile(text, 0, err);
     if (re)
         map_put(&r->regexes, regex_text(re), re);
-    return re;
+    size_t effort = 0;
+    return regex_spend_attempt(&effort, re, err) && call_spend(c, effort * STEPS_PER_EFFORT, err) ? re : NULL;
 }
 
 static bool render(struct template_renderer *r, const struct template_run *run, struct str text, bool html,
@@ -272,6 +279,7 @@ static bool render(struct template_renderer *r, const struct template_run *run, 
         .budget = { .steps_left = run->steps_max ? run->steps_max : TEMPLATE_STEPS_MAX,
                     .memory_bytes_max = run->memory_bytes_max ? run->memory_bytes_max : TEMPLATE_MEMORY_BYTES_MAX },
     };
+    shared.budget.steps_told = shared.budget.steps_left;
     shared.budget.memory_bytes_start = shared.arena->used_bytes;
     /* The bound is on what this rendering writes, not on what the buffer held before. The buffer enforces it. */
     size_t limit = out->limit_bytes, max = (run->output_bytes_max ? run->output_bytes_max : TEMPLATE_OUTPUT_BYTES_MAX) + out->n;

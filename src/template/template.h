@@ -1,6 +1,6 @@
 /* Go's template language, text and HTML, with the functions that Alertmanager and Prometheus add (two flavours of one
  * function table). Templates are code that users write: every rendering is bounded in output, steps, depth and memory,
- * and can be cancelled.
+ * and its caller can end it.
  *
  * A set is what one configuration defines: built-in definitions, then files. It is filled by one thread, then shared
  * immutable and counted. A renderer belongs to one thread: it keeps the compiled form of the anonymous texts that it was
@@ -17,7 +17,6 @@
 #include "base/str.h"
 #include "template/value.h"
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -52,6 +51,9 @@ void template_renderer_free(struct template_renderer *r);
 /* What functions reach outside of the data. All may be zero. */
 struct template_hooks {
     void *arg;
+    /* Told every few hundred steps how many were taken, and what work on regular expressions is worth in steps. False and *err end
+     * the rendering. */
+    bool (*spend)(void *arg, uint64_t steps, struct err *err);
     /* tz and Time.In: NULL if there is no such zone. */
     struct zone *(*zone)(void *arg, struct str name);
     /* Prometheus: query; the result is a list of samples (template_sample). */
@@ -68,7 +70,6 @@ struct template_run {
     struct wire_time now;
     struct str name;     /* of the anonymous text, in errors */
     struct arena *arena; /* for values that functions make; NULL: the renderer's own */
-    const atomic_bool *cancel;
     const struct template_hooks *hooks;
     size_t output_bytes_max, memory_bytes_max;
     uint64_t steps_max;
@@ -76,7 +77,7 @@ struct template_run {
 
 /* Render an anonymous text next to the set's definitions and append to `out`. An empty text gives nothing. On a run-time
  * failure `out` keeps what was written before it; parse and HTML context errors leave none.
- * ERR_INVALID (the template or the data is wrong), ERR_LIMIT, ERR_CANCELLED. */
+ * ERR_INVALID (the template or the data is wrong), ERR_LIMIT, or what a hook says. */
 MUST_CHECK bool template_render_text(struct template_renderer *r, const struct template_run *run, struct str text,
                                      struct buf *out, struct err *err);
 MUST_CHECK bool template_render_html(struct template_renderer *r, const struct template_run *run, struct str text,

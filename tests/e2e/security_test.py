@@ -409,6 +409,25 @@ def the_expressions_of_a_posted_group_are_bounded_together():
         assert got == status and (b"too large together" in body) == (status == 400), (n, got, body[:300])
 
 
+def endless_templates_hold_up_neither_changes_nor_the_stop():
+    log = scratch() + "/queries"
+    server = with_a_store("--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n")
+
+    def post(name, text="", mark=1):
+        rules = [{"alert": name, "expr": f"vector({mark})", "labels": {"a": text}}]
+        assert call(server.port, "POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules})[0] == 202
+
+    def post_endless(mark):
+        post("Endless", '{{ range 10000000 }}{{ $_ := query "count_over_time(vector(1)[7d:1s])" }}{{ end }}', mark)
+        wait_for("it is at work", lambda: f"vector({mark})" in text_of(log))
+    post_endless(7)
+    post("Next")
+    names = wait_for("the next form of the group", lambda: [a["labels"]["alertname"] for a in get_json(server.port, "/api/v2/alerts")])
+    assert names == ["Next"] and call(server.port, "POST", "/-/reload")[0] == 200
+    post_endless(8)
+    assert server.stop() == 0
+
+
 def every_row_of_the_page_names_a_test_that_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+)` \|$", f.read(), re.M)
@@ -431,4 +450,5 @@ if __name__ == "__main__":
           a_costly_expression_is_not_tried_on_a_huge_label, a_costly_filter_takes_turns_with_other_requests,
           the_matchers_of_a_selector_are_bounded,
           label_replace_is_bounded_like_a_selector, the_expressions_of_a_posted_group_are_bounded_together,
+          endless_templates_hold_up_neither_changes_nor_the_stop,
           every_row_of_the_page_names_a_test_that_exists])

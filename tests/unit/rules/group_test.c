@@ -1,4 +1,5 @@
-/* What makes a group another one at a reload: its state is only kept as it is while nothing of it differs. */
+/* What makes a group another one at a reload: its state is only kept as it is while nothing of it differs.
+ * And what the templates of a turn may take. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -6,6 +7,7 @@
 #include <cmocka.h>
 
 #include "rules/rules.h"
+#include "storage/memory.h"
 
 static struct rule_group *group_of(const struct rule_group_spec *spec)
 {
@@ -56,8 +58,87 @@ static void groups_are_equal_while_nothing_of_them_differs(void **state)
     rule_group_release(first);
 }
 
+/* A letter for each rule: its alert's label is as meant (k), is an error (e), or there is no alert (-). */
+static void see(void *arg, const struct rule_view *v)
+{
+    struct str text = v->alerts_count ? labels_get(v->alerts[0]->labels, STR("a")) : STR_EMPTY;
+    buf_byte(arg, str_eq(text, STR("ok")) ? 'k' : str_contains(text, STR("too many steps together")) ? 'e' : v->alerts_count ? '?' : '-');
+}
+
+static void turns_give(struct rule_world w, bool of_api, const char *const *texts, const char *want)
+{
+    struct label labels[8];
+    struct rule_spec rules[8];
+    size_t n = strlen(want);
+    for (size_t i = 0; i < n; i++) {
+        labels[i] = (struct label){ STR("a"), str_c(texts[i]) };
+        rules[i] = (struct rule_spec){ .is_alert = true, .name = str_of(&"ABCDEFGH"[i], 1),
+                                       .expr = STR("vector(1)"), .labels = { &labels[i], 1 } };
+    }
+    struct rule_group *g = group_of(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = n,
+                                                               .interval_ms = 1000, .of_api = of_api });
+    w.storage = memory_storage_new();
+    for (rule_time at = RULE_NS_PER_SECOND; at <= 2 * RULE_NS_PER_SECOND; at += RULE_NS_PER_SECOND) {
+        struct buf got = { 0 };
+        rule_group_evaluate(g, &w, &(struct rule_turn){ at, at });
+        rule_group_read(g, &(struct rule_reader){ .arg = &got, .rule = see });
+        assert_string_equal(got.p, want);
+        buf_deinit(&got);
+    }
+    rule_group_release(g);
+    memory_storage_free(w.storage);
+}
+
+#define PLAIN "{{ if $value }}ok{{ end }}"
+#define LOOP  "{{ range 10000 }}{{ end }}ok"
+
+static void the_templates_of_a_posted_group_are_bounded_together(void **state)
+{
+    (void)state;
+    /* Worth some 12 million steps, and quickly done. */
+    const char *heavy = "{{ if match \"a.{300}\" (printf \"%160000s\" \"\") }}{{ end }}ok";
+    const char *const texts[] = { LOOP, heavy, heavy, LOOP, PLAIN };
+    turns_give((struct rule_world){ 0 }, true, texts, "kkeek");
+    turns_give((struct rule_world){ 0 }, false, texts, "kkkkk");
+}
+
+struct stopper {
+    _Atomic int stop;
+    enum promql_stop how;
+};
+
+static void stop_after_a_query(void *arg, const struct rule_report *r)
+{
+    struct stopper *s = arg;
+    (void)r;
+    s->stop = (int)s->how;
+}
+
+static size_t renew(void *arg, struct str query)
+{
+    (void)query;
+    ((struct stopper *)arg)->stop = PROMQL_GO_ON;
+    return 0;
+}
+
+static void templates_that_are_cut_short_make_no_other_alert(void **state)
+{
+    (void)state;
+    const char *const texts[] = { PLAIN, LOOP };
+    struct stopper s = { .how = PROMQL_TIMED_OUT };
+    const struct rule_world w = { .query.stop = &s.stop, .arg = &s, .query_begins = renew, .report = stop_after_a_query };
+    turns_give(w, false, texts, "kk");
+    turns_give(w, true, texts, "ke");
+    s.how = PROMQL_CANCELLED;
+    turns_give(w, false, texts, "--");
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(groups_are_equal_while_nothing_of_them_differs) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(groups_are_equal_while_nothing_of_them_differs),
+        cmocka_unit_test(the_templates_of_a_posted_group_are_bounded_together),
+        cmocka_unit_test(templates_that_are_cut_short_make_no_other_alert),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -135,15 +135,23 @@ static void endless_templates_end_in_a_limit(void **state)
     end(&f);
 }
 
+static bool spend(void *arg, uint64_t steps, struct err *err)
+{
+    uint64_t *spent = arg;
+    *spent += steps;
+    return *spent < 10000 || err_set(err, ERR_CANCELLED, "enough");
+}
+
 static void a_rendering_can_be_cancelled(void **state)
 {
     struct fixture f;
-    atomic_bool cancel = true;
-    struct template_run run = { .cancel = &cancel };
+    uint64_t spent = 0;
+    struct template_run run = { .hooks = &(struct template_hooks){ .arg = &spent, .spend = spend } };
     (void)state;
     begin(&f, "");
     assert_false(render(&f, &run, "{{ range 1000000 }}{{ end }}"));
     assert_int_equal(f.err.code, ERR_CANCELLED);
+    assert_in_range(spent, 10000, 10256);
     end(&f);
 }
 
