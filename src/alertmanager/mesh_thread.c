@@ -79,7 +79,7 @@ struct request {
 /* Whether alerts and claims are told to others and heard from them. Any thread. */
 static bool shares_alerts(const struct mesh_thread *m)
 {
-    return m->closed || !(m->o.options->cluster_require_secret || web_access_guarded(m->o.web));
+    return mesh_options_share(m->o.options, m->closed, m->o.web);
 }
 
 static struct request *request_new(struct mesh_thread *m)

@@ -224,7 +224,7 @@ static bool start_prometheus_half(struct app *a, const struct config *c, struct 
                                                      .mailbox_metrics = &a->mailbox_metrics,
                                                      .started = a->api.backend.started, .replay = &a->replay,
                                                      .registry = a->registry, .loop = a->loop,
-                                                     .loop_metrics = &a->loop_metrics, .reload = a->reload };
+                                                     .loop_metrics = &a->loop_metrics, .reload = a->reload, .web = a->access };
     a->prometheus = prometheus_half_start(&options, err);
     if (!a->prometheus)
         return false;

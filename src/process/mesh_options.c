@@ -70,6 +70,11 @@ void mesh_options_release(struct gossip_io_options *io)
     tls_client_release(io->tls_client);
 }
 
+bool mesh_options_share(const struct options *o, bool closed, const struct web_access *web)
+{
+    return closed || !(o->cluster_require_secret || web_access_guarded(web));
+}
+
 /* ---- certificates that change ---- */
 
 static void look(void *arg)

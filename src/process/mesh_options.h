@@ -6,10 +6,14 @@
 #include "gossip/gossip_io.h"
 #include "io/loop.h"
 #include "process/options.h"
+#include "process/web_access.h"
 
 /* All that flags say; the caller adds loop, statistics and events. ERR_*: a key or TLS file is bad. */
 MUST_CHECK bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io, struct err *err);
 void mesh_options_release(struct gossip_io_options *io); /* once the mesh is open, or when it is not to be */
+/* Whether tocsin's own records are told to members and heard from them: the mesh must be no way around the web port's passwords.
+ * closed: as in struct gossip_io_options. */
+bool mesh_options_share(const struct options *o, bool closed, const struct web_access *web);
 
 /* Certificates, keys and CAs of --cluster.tls-config whose files change are in use within MESH_TLS_MS: rotation needs no restart, as
  * upstream, which reads the pair for each handshake. */

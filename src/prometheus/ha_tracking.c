@@ -27,6 +27,7 @@ struct ha_tracking {
     struct loop_call end;
     struct mesh_tls tls;
     struct gossip_io *mesh; /* NULL: the alert half has one, or there is none */
+    bool closed;            /* it has a secret */
     struct gossip_stats stats;
     struct peer_stats peer_stats;
     struct gossip_io_stats io_stats;
@@ -44,10 +45,15 @@ static const struct metric_desc metrics[] = {
 
 /* ---- elections ---- */
 
+static bool shares(const struct ha_tracking *h)
+{
+    return mesh_options_share(h->o.options, h->closed, h->o.web);
+}
+
 static void tell(struct ha_tracking *h, struct str news)
 {
     counter_add_shared(&h->counts.elections, 1);
-    if (h->mesh)
+    if (h->mesh && shares(h))
         (void)gossip_io_broadcast(h->mesh, STR(HA_TRACKING_MESH_KEY), news, false);
     else if (h->o.tell)
         h->o.tell(h->o.arg, STR(HA_TRACKING_MESH_KEY), news);
@@ -134,7 +140,7 @@ static void load(struct ha_tracking *h)
 static void deliver(void *arg, struct str key, struct str bytes, bool full)
 {
     (void)full;
-    if (str_eq(key, STR(HA_TRACKING_MESH_KEY)))
+    if (str_eq(key, STR(HA_TRACKING_MESH_KEY)) && shares(arg))
         ha_tracking_heard(arg, bytes);
 }
 
@@ -168,6 +174,10 @@ static bool open_mesh(struct ha_tracking *h, struct err *err)
 {
     struct gossip_io_options io = gossip_io_options_default();
     bool ok = mesh_options_fill(h->o.options, h->o.fs, &io, err);
+    h->closed = io.closed;
+    if (ok && !shares(h))
+        log_warn("The cluster has no secret: elections are neither told nor heard", LOG_STR("component", STR("ha-tracker")),
+                 LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
     io.loop = h->loop;
     io.stats = &h->stats;
     io.peer_stats = &h->peer_stats;

@@ -9,6 +9,7 @@
 #include "base/metric.h"
 #include "io/loop.h"
 #include "process/options.h"
+#include "process/web_access.h"
 #include "remote/receive.h"
 
 #define HA_TRACKING_MESH_KEY "tocsin.ha"
@@ -16,6 +17,7 @@
 struct ha_tracking;
 struct ha_tracking_options {
     const struct options *options;
+    const struct web_access *web;
     struct fs *fs;
     struct metric_registry *registry;
     struct loop_metrics *loop_metrics;

@@ -392,7 +392,7 @@ static bool start_receiving(struct prometheus_half *p, struct err *err)
                                   .start_zeros = feature_on(p->o.features, FEATURE_START_ZEROS) };
     const struct ha_tracking_options h = { .options = p->o.options, .fs = p->o.fs, .registry = p->o.registry, .seed = p->o.seed,
                                            .loop_metrics = p->o.loop_metrics, .mailbox_metrics = p->o.mailbox_metrics,
-                                           .tell = p->o.tell_mesh, .arg = p->o.tell_arg };
+                                           .tell = p->o.tell_mesh, .arg = p->o.tell_arg, .web = p->o.web };
     if (p->o.options->ha_enable) {
         if (!ha_tracking_start(&h, &p->pairs, err))
             return false;

@@ -12,6 +12,7 @@
 #include "process/features.h"
 #include "process/options.h"
 #include "process/reload.h"
+#include "process/web_access.h"
 
 unsigned prometheus_promql_features(const struct features *f); /* enum promql_features */
 
@@ -25,6 +26,7 @@ struct prometheus_half_options {
     void (*tell_mesh)(void *arg, struct str key, struct str bytes); /* to the other replicas, by the alert half's mesh; NULL: it has none */
     void *tell_arg;
     const struct config *config;
+    const struct web_access *web;
     struct fs *fs;
     struct loop *loop; /* main's */
     uint64_t seed;

@@ -428,6 +428,27 @@ def endless_templates_hold_up_neither_changes_nor_the_stop():
     assert server.stop() == 0
 
 
+def elections_do_not_travel_by_a_mesh_without_a_secret():
+    """With the alert half's mesh, and with the one that the tracker has where there is no alert half."""
+    def node(config, *others, **how):
+        data = scratch()
+        member = Member(*others, config=config, web=how.get("web"), extra=["--storage.tsdb.path=" + data, "--web.enable-remote-write-receiver",
+                                                                           "--distributor.ha-tracker.enable", *how.get("extra", ())])
+        member.elections = lambda: open(data + "/ha_tracker", "rb").read()
+        return member
+    for config in QUIET, "scrape_configs: []\n":
+        a = node(config)
+        b, guarded, wary = node(config, a), node(config, a, web=with_password()), node(config, a, extra=["--cluster.require-secret"])
+        wait_for("all are members", lambda: samples(a.port)["alertmanager_cluster_members"] == 4)
+        assert push(a, {"cluster": "Forged", "replica": "x"}) == 204
+        wait_for("an open node hears", lambda: b"Forged" in b.elections())
+        for member in guarded, wary:
+            assert push(member, {"cluster": "Own", "replica": "x"}, member.headers) == 204
+            wait_for("its own election", lambda: b"Own" in member.elections())
+            assert b"Forged" not in member.elections() and "The cluster has no secret" in member.output()
+        assert b"Own" not in a.elections()
+
+
 def every_row_of_the_page_names_a_test_that_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+)` \|$", f.read(), re.M)
@@ -451,4 +472,5 @@ if __name__ == "__main__":
           the_matchers_of_a_selector_are_bounded,
           label_replace_is_bounded_like_a_selector, the_expressions_of_a_posted_group_are_bounded_together,
           endless_templates_hold_up_neither_changes_nor_the_stop,
+          elections_do_not_travel_by_a_mesh_without_a_secret,
           every_row_of_the_page_names_a_test_that_exists])
