@@ -192,6 +192,8 @@ def ports_probes_and_volumes_fit_together():
         assert headless["spec"]["clusterIP"] == "None" and headless["spec"]["publishNotReadyAddresses"] is True
         open_ports = {(p["port"], p["protocol"]) for rule in only(documents, "NetworkPolicy")["spec"]["ingress"] for p in rule["ports"]}
         assert open_ports == set(ports.values())
+        to_all = {p["port"] for rule in only(documents, "NetworkPolicy")["spec"]["ingress"] if not rule.get("from") for p in rule["ports"]}
+        assert to_all <= {ports["web"][0]}, "the mesh is for the members"
         peers = [a.split("=", 1)[1] for a in one["args"] if a.startswith("--cluster.peer=")]
         if variant.endswith("single"):
             assert not peers and flags["cluster.listen-address"] == ""

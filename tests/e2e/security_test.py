@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # build: release
-"""docs/security.md says who can do what at which port, and names a test for each row: here are those that need real processes, and
-the one that finds a row whose test is gone."""
+"""docs/security.md says who can do what at which port, and names a test for each claim: here are those that need real processes, and
+the one that finds a claim whose test is gone."""
 import base64
 import glob
 import re
@@ -9,6 +9,7 @@ import resource
 import select
 import urllib.parse
 
+from cluster_lib import certificates
 from harness import *
 from local_servers import Authority, text_of, write
 from protobuf_lib import field, varint
@@ -324,6 +325,8 @@ def the_grpc_port_leaves_descriptors_to_the_others():
     assert held[-1].recv(1) and call(server.port, "GET", "/-/healthy")[0] == 200
 
 
+# ---- work that a user of the HTTP port can ask for ----
+
 COSTLY = "[ab]*a" + "[ab]{999}" * 10
 
 
@@ -428,6 +431,85 @@ def endless_templates_hold_up_neither_changes_nor_the_stop():
     assert server.stop() == 0
 
 
+# ---- what the page says beside its tables of attempts ----
+
+def an_open_port_offers_all_but_what_needs_a_flag():
+    server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
+    post_alerts(server.port, alert("A"))
+    post_silence(server.port, silence({"a": "b"}))
+    assert get_json(server.port, "/api/v2/alerts") and get_json(server.port, "/api/v2/silences")
+    assert "receiver: none" in get_json(server.port, "/api/v2/status")["config"]["original"]
+    assert query(server, "1")[0] == call(Server(QUIET).port, "POST", "/-/reload")[0] == 200
+    for path, status in (("/-/reload", 403), ("/-/quit", 403), ("/api/v1/admin/tsdb/clean_tombstones", 500), ("/api/v1/write", 404),
+                         ("/config/v1/rules/n", 404)):
+        assert call(server.port, "POST", path)[0] == status, path
+
+
+def who_has_a_password_may_do_all_also_from_another_site():
+    server = Member(web=with_password(), extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle", "--web.enable-admin-api",
+                                                "--web.enable-remote-write-receiver"])
+    browser = {**ADMIN, "Sec-Fetch-Site": "cross-site", "Origin": "http://other"}
+    assert push(server, {}) == 401 and push(server, {}, browser) == 204
+    for path, status in ("/-/reload", 200), ("/api/v1/admin/tsdb/clean_tombstones", 204), ("/-/quit", 200):
+        assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser)] == [401, status], path
+
+
+def a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
+    port = free_port()
+    querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}",
+                       "--http.config=" + with_password()], env={"TOCSIN_SANDBOX": "true"})
+    wait_for("ready", lambda: call(port, "GET", "/-/ready", headers=ADMIN)[0] == 200)
+    assert call(port, "GET", "/api/v1/labels")[0] == 401 and "sandbox" not in querier.output()
+
+
+def the_grpc_port_asks_for_no_password():
+    port, grpc = free_port(), free_port()
+    server = Member(web=with_password(), config=QUIET + "global: {external_labels: {a: b}}\n",
+                    extra=["--storage.tsdb.path=" + scratch(), f"--grpc-address=127.0.0.1:{grpc}", "--web.enable-remote-write-receiver"])
+    assert push(server, {"told": "all"}, ADMIN) == 204
+    Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}", f"--endpoint=127.0.0.1:{grpc}"])
+    wait_for("a stranger's querier has it", lambda: b'"told":"all"' in call(port, "GET", "/api/v1/query?query=m")[2])
+
+
+def replicas_are_not_asked_over_tls():
+    crt, key = Authority("one").issue("server")
+    code, _, err = run([TOCSIN, "--config.check", "--config.file=" + write(scratch() + "/c.yml", QUIET + "scrape_configs: []\n"),
+                        "--storage.tsdb.path=" + scratch(), "--query.replica-label=r", "--grpc-address=127.0.0.1:1",
+                        f"--grpc-server-tls-cert={crt}", f"--grpc-server-tls-key={key}"])
+    assert code == 1 and "without TLS" in err, err
+
+
+def client_certificates_close_the_mesh_and_tls_alone_does_not():
+    web, mutual = with_password(), certificates(scratch())
+    a = Member(web=web, extra=["--cluster.tls-config=" + mutual])
+    b = Member(a, web=web, extra=["--cluster.tls-config=" + mutual])
+    server_side, _ = text_of(mutual).splitlines()
+    bare = write(mutual + ".bare", server_side.replace("RequireAndVerifyClientCert", "VerifyClientCertIfGiven") + "\ntls_client_config: {ca_file: ca.crt}\n")
+    stranger = Member(a, web=web, extra=["--cluster.tls-config=" + bare])
+    wait_for("it is turned away", lambda: "failed to join" in stranger.output().lower())
+    gossip_silences(a, {"by a packet": "b"})  # none is heard, so none can be sent again
+    exchange(a, b)
+    wait_for("alerts cross", lambda: a.names() == b.names() == {"FromA", "FromB"})
+    assert a.names("silences") == {"FromA", "FromB"} and stranger.members() == 1
+    assert "no secret" not in a.output() and "no secret" in stranger.output()
+
+
+def keys_are_rotated_by_reloads():
+    old, new = text_of(key_file()), text_of(key_file())
+    files = [write(scratch() + "/keys", old) for _ in range(2)]
+    a = Member(extra=["--cluster.secret-key-file=" + files[0]])
+    b = Member(a, extra=["--cluster.secret-key-file=" + files[1]])
+    wait_for("both are members", lambda: a.members() == b.members() == 2)
+    for i, keys in enumerate((old + new, new + old, new)):
+        for member, path in zip((a, b), files):
+            write(path, keys)
+            assert member.ask("POST", "/-/reload")[0] == 200
+            member.tell(name := f"Round{i}At{member.port}")
+            wait_for(name, lambda: name in a.names() & b.names())
+    Member(a, extra=["--cluster.secret-key-file=" + write(scratch() + "/keys", new)])
+    wait_for("the new key alone lets in", lambda: a.members() == 3)
+
+
 def elections_do_not_travel_by_a_mesh_without_a_secret():
     """With the alert half's mesh, and with the one that the tracker has where there is no alert half."""
     def node(config, *others, **how):
@@ -449,12 +531,70 @@ def elections_do_not_travel_by_a_mesh_without_a_secret():
         assert b"Own" not in a.elections()
 
 
-def every_row_of_the_page_names_a_test_that_exists():
+def the_web_configuration_counts_at_once_for_the_mesh_too():
+    web = write(scratch() + "/web.yml", "")
+    a = Member(web=web)
+    b = Member(a)
+    exchange(a, b)
+    wait_for("alerts cross", lambda: "FromB" in a.names())
+    assert call(a.port, "GET", "/api/v2/alerts")[0] == 200, "an empty one lets everybody in"
+    os.rename(with_password(), web)
+    wait_for("the password counts", lambda: call(a.port, "GET", "/api/v2/alerts")[0] == 401)
+    b.tell("Later")
+    wait_for("silences still cross", lambda: "Later" in a.names("silences"))
+    assert "Later" not in a.names()
+
+
+def secrets_are_hidden_and_what_is_none_is_shown():
+    sink = Sink(answer=lambda *_: 400)
+    config = (QUIET.replace("{name: none}", "{name: none, webhook_configs: [{url: 'http://h/hidden', http_config: {bearer_token: hidden}}]}") +
+              f"remote_write: [{{url: 'http://shown1@127.0.0.1:1/shown2?shown3', headers: {{X-A: shown4}}}}]\n"
+              f"event_recorder: {{webhook_outputs: [{{url: '{sink.url}shown5'}}]}}\n"
+              "scrape_configs: [{job_name: j, consul_sd_configs: [{server: 'u:shown6@127.0.0.1:1'}]}]\n")
+    server = with_a_store("--enable-feature=event-recorder", "--log.level=debug", "--web.external-url=http://u:shown7@h", "--web.enable-lifecycle",
+                          config=config)
+    post_alerts(server.port, alert("A"))
+    wait_for("an event", lambda: sink.calls)
+    changed = write(scratch() + "/new.yml", config.replace("hidden", "hidden2").replace("1h", "2h"))
+    _, out, err = run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}", "config", "diff", changed])
+    assert "wait 2h" in out, out + err
+    seen = out + err + server.output() + "".join(call(server.port, "GET", path)[2].decode() for path in (
+        "/api/v2/status", "/api/v2/alerts", "/api/v1/status/config", "/api/v1/status/flags", "/metrics"))
+    assert "hidden" not in seen and set(re.findall(r"shown(\d)", seen)) == set("1234567"), set(re.findall(r"shown\d|.{40}hidden", seen))
+    write(server.config_path, QUIET + "pasword_quoted: x\n")
+    assert b"pasword_quoted" in call(server.port, "POST", "/-/reload")[2]
+
+
+def the_data_directory_is_as_open_as_the_umask_and_its_links():
+    folder, outside = scratch(), scratch()
+    kept, through = write(outside + "/kept", "x"), write(outside + "/through", "")
+    os.makedirs(folder + "/data")
+    os.makedirs(folder + "/tsdb")
+    os.symlink(through, folder + "/data/history")
+    os.symlink(kept, folder + "/data/silences.tmp")
+    os.symlink(outside, leftover := folder + "/tsdb/01ARZ3NDEKTSV4RRFFQ69G5FAV.tmp-for-deletion")
+    server = Server(QUIET, storage=folder, extra=[f"--storage.tsdb.path={folder}/tsdb"], preexec=lambda: os.umask(0o027))
+    post_alerts(server.port, alert("InTheClear"))
+    post_silence(server.port, silence({"a": "InTheClear"}))
+    assert server.stop() == 0
+    assert not os.path.lexists(leftover) and text_of(kept) == "x"
+    for path in through, folder + "/data/alerts", folder + "/data/silences":
+        with open(path, "rb") as f:
+            assert b"InTheClear" in f.read(), path
+    assert os.stat(folder + "/data/alerts").st_mode & 0o777 == 0o640
+
+
+def the_unit_and_the_image_ask_for_the_sandbox():
+    assert "\nEnvironment=TOCSIN_SANDBOX=true\n" in text_of(ROOT + "/deploy/systemd/tocsin.service")
+    assert "\nENV TOCSIN_SANDBOX=true\n" in text_of(ROOT + "/deploy/Dockerfile")
+
+
+def every_test_that_the_page_names_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
-        named = re.findall(r"`(\w+)` \|$", f.read(), re.M)
+        named = re.findall(r"`(\w+(?=` \|$)|[a-z]+(?:_[a-z0-9]+){3,})`", f.read(), re.M)
     paths = [p for kind in ("c", "py") for p in glob.glob(os.path.join(ROOT, "tests", "**", "*_test." + kind), recursive=True)]
     tests = "".join(open(p, encoding="utf-8").read() for p in paths)
-    gone = [n for n in named if not re.search(rf"\b{n}\(", tests)]
+    gone = set(named) - set(re.findall(r"^(?:def|static void) (\w+)\(", tests, re.M))
     assert len(named) > 20 and not gone, gone
 
 
@@ -468,9 +608,12 @@ if __name__ == "__main__":
           odd_alerts_of_rules_keep_no_others_from_peers, a_page_of_another_site_sets_no_rules, the_selectors_of_a_querier_s_request_are_bounded_together,
           certificates_that_a_plain_port_cannot_ask_for_let_nobody_in, who_guesses_learns_nothing_from_remembered_passwords,
           costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
-          a_costly_expression_is_not_tried_on_a_huge_label, a_costly_filter_takes_turns_with_other_requests,
-          the_matchers_of_a_selector_are_bounded,
-          label_replace_is_bounded_like_a_selector, the_expressions_of_a_posted_group_are_bounded_together,
-          endless_templates_hold_up_neither_changes_nor_the_stop,
-          elections_do_not_travel_by_a_mesh_without_a_secret,
-          every_row_of_the_page_names_a_test_that_exists])
+          a_costly_expression_is_not_tried_on_a_huge_label, the_matchers_of_a_selector_are_bounded, label_replace_is_bounded_like_a_selector,
+          a_costly_filter_takes_turns_with_other_requests,
+          the_expressions_of_a_posted_group_are_bounded_together, endless_templates_hold_up_neither_changes_nor_the_stop,
+          an_open_port_offers_all_but_what_needs_a_flag, who_has_a_password_may_do_all_also_from_another_site,
+          a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox, the_grpc_port_asks_for_no_password, replicas_are_not_asked_over_tls,
+          client_certificates_close_the_mesh_and_tls_alone_does_not, keys_are_rotated_by_reloads, elections_do_not_travel_by_a_mesh_without_a_secret,
+          the_web_configuration_counts_at_once_for_the_mesh_too, secrets_are_hidden_and_what_is_none_is_shown,
+          the_data_directory_is_as_open_as_the_umask_and_its_links, the_unit_and_the_image_ask_for_the_sandbox,
+          every_test_that_the_page_names_exists])

@@ -201,6 +201,25 @@ static void an_old_record_does_not_bring_back_what_was_collected(void **state)
     alert_store_free(st);
 }
 
+static void early_ends_are_remembered_for_a_hundred_thousand_alerts(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    struct alert_slot *s;
+    char name[16];
+    for (int i = 0; i <= 100000; i++) {
+        snprintf(name, sizeof name, "%d", i);
+        put(st, name, 0, 3000, 0, &s);
+        put(st, name, 0, 10, 10, &s);
+    }
+    alert_store_gc(st, at(20), &(uint32_t){ 0 }, 200000);
+    struct label last = { STR("alertname"), STR("99999") }, beyond = { STR("alertname"), STR("100000") };
+    const struct alert_spec recorded[] = { spec_of(&last, 1, 0, 3000, 0), spec_of(&beyond, 1, 0, 3000, 0) };
+    assert_int_equal(alert_store_merge(st, at(20), &recorded[0], &s), ALERT_OLDER);
+    assert_int_equal(alert_store_merge(st, at(20), &recorded[1], &s), ALERT_NEW);
+    alert_store_free(st);
+}
+
 static size_t ends_seen;
 static void on_end(void *arg, struct alert_slot *s)
 {
@@ -382,6 +401,7 @@ int main(void)
         cmocka_unit_test(release_of_held_alerts_resolves_them),
         cmocka_unit_test(label_index_names_every_alert_through_churn),
         cmocka_unit_test(an_end_from_the_backlog_loses_to_what_a_peer_heard_later),
+        cmocka_unit_test(early_ends_are_remembered_for_a_hundred_thousand_alerts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,8 +8,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/ptrace.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -63,6 +65,7 @@ static void try_files(struct err *err)
     FAILS(open("config", O_WRONLY), EACCES);
     FAILS(unlink("config"), EACCES);
     FAILS(creat("log", 0600), EACCES);
+    FAILS(mkdir("other", 0700), EACCES); /* nor "data", were it gone */
     FAILS(symlink("../config", "data/log"), EACCES);
     HOLDS(link("config", "data/log") < 0);
     FAILS(porter_open("config"), EACCES);
@@ -104,11 +107,28 @@ static void threads_start_and_programs_do_not(void **state)
     in_a_child(try_calls);
 }
 
+static void try_what_is_left(struct err *err)
+{
+    const struct str data = STR("data");
+    HOLDS(mkdir("data", 0700) == 0 && creat("secret", 0600) >= 0);
+    if (!sandbox_files(&data, 1, err) || !sandbox_calls(err))
+        _exit(NOT_OFFERED);
+    HOLDS(open("secret", O_RDONLY) >= 0 && socket(AF_INET, SOCK_STREAM, 0) >= 0);
+    HOLDS(kill(getppid(), SIGCONT) == 0 && utimensat(AT_FDCWD, "secret", NULL, 0) == 0);
+}
+
+static void reading_sockets_signals_and_times_are_not_confined(void **state)
+{
+    (void)state;
+    in_a_child(try_what_is_left);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nothing_is_written_but_data_and_logs),
         cmocka_unit_test(threads_start_and_programs_do_not),
+        cmocka_unit_test(reading_sockets_signals_and_times_are_not_confined),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
