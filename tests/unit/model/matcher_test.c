@@ -6,6 +6,8 @@
 #include <cmocka.h>
 
 #include "model/matcher.h"
+#include "model/matcher_effort.h"
+#include "regex/effort.h"
 
 static struct arena arena;
 
@@ -152,6 +154,22 @@ static void sets_are_equal_in_order_operator_name_and_value(void **state)
     }
 }
 
+static void a_list_past_its_share_of_steps_matches_by_no_operator(void **state)
+{
+    (void)state;
+    const struct label l = { STR("a"), STR("abc") };
+    const struct labels ls = { &l, 1 };
+    struct matchers ms;
+    struct err err = { 0 };
+    assert_true(matchers_parse(&arena, MATCHER_UTF8, STR("{a=~\"a.c\",a=\"abc\",a!~\"x.z\"}"), &ms, NULL, &err));
+    size_t shares = REGEX_STEPS_MAX / (regex_steps(ms.v[0].re, 3) + regex_steps(ms.v[2].re, 3));
+    assert_true(matchers_match_bounded(&ms, ls, shares));
+    assert_false(matchers_match_bounded(&ms, ls, shares + 1));
+    assert_true(matchers_match_bounded(&(struct matchers){ &ms.v[1], 1 }, ls, REGEX_STEPS_MAX + 1));
+    assert_false(matchers_match_bounded(&(struct matchers){ &ms.v[2], 1 }, ls, REGEX_STEPS_MAX));
+    matchers_deinit(&ms);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +181,7 @@ int main(void)
         cmocka_unit_test(a_failing_list_holds_no_regex),
         cmocka_unit_test(a_copy_outlives_its_source),
         cmocka_unit_test(order_is_name_value_operator),
+        cmocka_unit_test(a_list_past_its_share_of_steps_matches_by_no_operator),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

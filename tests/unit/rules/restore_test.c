@@ -152,12 +152,30 @@ static void a_reload_soon_after_the_start_does_not_keep_alerts_from_being_restor
     }
 }
 
+static void a_cancelled_turn_leaves_the_restoring_to_the_next(void **state)
+{
+    struct stores s;
+    const _Atomic int stop = PROMQL_CANCELLED;
+    (void)state;
+    begin(&s);
+    for (int64_t i = 1; i <= 4; i++)
+        assert_int_equal(evaluate(&s, i, 3), RULE_FIRING);
+    start(&s);
+    assert_int_equal(evaluate(&s, 5, 0), RULE_INACTIVE);
+    s.world.query.stop = &stop;
+    assert_int_equal(evaluate(&s, 6, 0), RULE_INACTIVE);
+    s.world.query.stop = NULL;
+    assert_int_equal(evaluate(&s, 7, 0), RULE_FIRING);
+    end(&s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_alert_goes_on_firing_until_its_time_is_over),
         cmocka_unit_test(alerts_are_restored_once_somebody_answers),
         cmocka_unit_test(a_reload_soon_after_the_start_does_not_keep_alerts_from_being_restored),
+        cmocka_unit_test(a_cancelled_turn_leaves_the_restoring_to_the_next),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
