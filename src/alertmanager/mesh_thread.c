@@ -18,7 +18,6 @@
 #include "io/clock_io.h"
 #include "process/loop_thread.h"
 #include "process/mesh_options.h"
-#include "process/web_access.h"
 #include "wire/pb.h"
 #include "wire/varint.h"
 
@@ -79,7 +78,7 @@ struct request {
 /* Whether alerts and claims are told to others and heard from them. Any thread. */
 static bool shares_alerts(const struct mesh_thread *m)
 {
-    return m->closed || !(m->process->options->cluster_require_secret || web_access_guarded(m->o.web));
+    return mesh_shares(m->process, m->closed);
 }
 
 static struct request *request_new(struct mesh_thread *m)
@@ -515,7 +514,7 @@ static void leave_timed_out(void *arg)
 /* A locked front door with an open one beside it is worth a warning. */
 static void tell_what_is_open(const struct mesh_thread *m)
 {
-    LOG_AT(web_access_guarded(m->o.web) ? LOG_WARN : LOG_INFO,
+    LOG_AT(web_access_guarded(m->process->web) ? LOG_WARN : LOG_INFO,
            shares_alerts(m) ? "The cluster has no secret: who reaches its port can read and change alerts, silences and what is notified"
                             : "The cluster has no secret: who reaches its port can read and change silences and what is notified",
            LOG_STR("component", STR("cluster")), LOG_STR("address", m->process->options->cluster_listen_address),

@@ -13,9 +13,7 @@
 #include "process/process.h"
 
 struct mesh_thread;
-struct web_access;
 struct mesh_thread_options {
-    const struct web_access *web; /* who may read alerts there may not be passed by here */
     void (*fatal)(void *arg); /* joining cannot succeed: the process should end. On the mesh thread */
     struct str_list other_keys; /* of another part of the process, which broadcasts them. What peers tell comes on the mesh thread */
     void (*other)(void *arg, struct str key, struct str bytes);

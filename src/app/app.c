@@ -186,7 +186,7 @@ static void from_mesh(void *arg, struct str key, struct str bytes)
 
 static bool start_alert_half(struct app *a, struct err *err)
 {
-    const struct mesh_thread_options mesh = { .web = a->access, .fatal = request_failed_end, .other_keys = prometheus_half_mesh_keys,
+    const struct mesh_thread_options mesh = { .fatal = request_failed_end, .other_keys = prometheus_half_mesh_keys,
                                               .other = from_mesh, .arg = a };
     a->alerts = alert_half_start(&a->process, &mesh, err);
     if (!a->alerts)
@@ -262,7 +262,7 @@ static bool bind_listeners(struct app *a, struct err *err)
     size_t n = a->listeners_count = choose_listeners(a, listeners);
     if (n == 0)
         return err_set(err, ERR_INVALID, "no socket activation file descriptors found");
-    a->access = web_access_open(fs_posix(), a->o->web_config_file, err);
+    a->process.web = a->access = web_access_open(fs_posix(), a->o->web_config_file, err);
     if (!a->access)
         return false;
     int64_t timeout_ns = a->o->web_timeout_ns > 0 ? a->o->web_timeout_ns : 0;

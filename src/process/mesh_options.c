@@ -73,6 +73,11 @@ void mesh_options_release(struct gossip_io_options *io)
     gossip_keyring_free(io->keyring);
 }
 
+bool mesh_shares(const struct process *p, bool closed)
+{
+    return closed || !(p->options->cluster_require_secret || web_access_guarded(p->web));
+}
+
 /* ---- a mesh ---- */
 
 static void look(void *arg)

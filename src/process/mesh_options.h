@@ -11,6 +11,9 @@
 /* All that flags say. ERR_*: a key or TLS file is bad, and nothing has to be released. */
 MUST_CHECK bool mesh_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io, struct err *err);
 void mesh_options_release(struct gossip_io_options *io); /* if no mesh is opened with them */
+/* Whether tocsin's own records are told to members and heard from them: the mesh must be no way around the web port's passwords.
+ * closed: as in struct gossip_io_options. */
+bool mesh_shares(const struct process *p, bool closed);
 
 /* A mesh by these flags, with its statistics. Certificates, keys and CAs of --cluster.tls-config whose files change are in use within
  * MESH_TLS_MS: rotation needs no restart, as upstream, which reads the pair for each handshake. */

@@ -11,6 +11,7 @@
 #include "process/features.h"
 #include "process/options.h"
 #include "process/reload.h"
+#include "process/web_access.h"
 
 struct process {
     const struct options *options;
@@ -21,6 +22,7 @@ struct process {
     struct fs *fs;
     struct loop *loop; /* main's */
     struct reload *reload;
+    const struct web_access *web; /* who may talk to the server; a ruler has none */
     struct metric_registry *registry;
     struct loop_metrics *loop_metrics;
     struct mailbox_metrics *mailbox_metrics;

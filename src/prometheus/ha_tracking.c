@@ -25,6 +25,7 @@ struct ha_tracking {
     struct loop_thread thread;
     struct loop_timer save, leave;
     struct mesh mesh; /* not open if the alert half has one, or there is none */
+    bool closed;      /* it has a secret */
     struct ha_tracking_stats {
         struct counter refused, elections;
     } counts;
@@ -39,10 +40,15 @@ static const struct metric_desc metrics[] = {
 
 /* ---- elections ---- */
 
+static bool shares(const struct ha_tracking *h)
+{
+    return mesh_shares(h->process, h->closed);
+}
+
 static void tell(struct ha_tracking *h, struct str news)
 {
     counter_add_shared(&h->counts.elections, 1);
-    if (h->mesh.io)
+    if (h->mesh.io && shares(h))
         (void)gossip_io_broadcast(h->mesh.io, STR(HA_TRACKING_MESH_KEY), news, false);
     else if (h->process->alerts.tell)
         h->process->alerts.tell(h->process->alerts.arg, STR(HA_TRACKING_MESH_KEY), news);
@@ -129,7 +135,7 @@ static void load(struct ha_tracking *h)
 static void deliver(void *arg, struct str key, struct str bytes, bool full)
 {
     (void)full;
-    if (str_eq(key, STR(HA_TRACKING_MESH_KEY)))
+    if (str_eq(key, STR(HA_TRACKING_MESH_KEY)) && shares(arg))
         ha_tracking_heard(arg, bytes);
 }
 
@@ -167,6 +173,10 @@ static bool open_mesh(struct ha_tracking *h, struct err *err)
                                            .arg = h };
     if (!mesh_options_fill(h->process->options, h->process->fs, &io, err) || !mesh_open(&h->mesh, h->process, &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
+    h->closed = io.closed;
+    if (!shares(h))
+        log_warn("The cluster has no secret: elections are neither told nor heard", LOG_STR("component", STR("ha-tracker")),
+                 LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
     gossip_io_start(h->mesh.io);
     return true;
 }

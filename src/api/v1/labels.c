@@ -24,7 +24,8 @@ static bool list_of_labels(struct api_call *c, struct querier *q, struct strs *o
     size_t limit = j->limit ? j->limit + 1 : 0, capacity = 0;
     for (size_t i = 0; i == 0 || i < j->sets_count; i++) {
         const struct matchers *ms = j->sets_count ? &j->sets[i] : NULL;
-        if (!(j->label.p ? querier_label_values(q, j->label, ms, limit, &part, err) : querier_label_names(q, ms, limit, &part, err)))
+        if (!(j->label.p ? querier_label_values(q, j->label, ms, limit, &part, err) : querier_label_names(q, ms, limit, &part, err)) ||
+            !v1_hold(c, q->arena->used_bytes, err))
             return false;
         ARENA_RESERVE(q->arena, all.v, capacity, all.n + part.n);
         for (size_t k = 0; k < part.n; k++)
@@ -51,6 +52,7 @@ static void work_labels(struct api_call *c)
         ok = list_of_labels(c, q, &all, &err);
         keep_warnings(c, q);
         querier_close(q);
+        ok = ok && v1_hold(c, c->req->arena->used_bytes, &err);
     }
     arena_deinit(&scratch);
     bool truncated = c->job->limit && all.n > c->job->limit;
@@ -130,12 +132,13 @@ static bool list_of_series(struct api_call *c, struct querier *q, struct arena *
         const struct select_hints hints = { .limit = c->job->limit ? c->job->limit + 1 : 0, .function = STR("series") };
         struct series_set *set;
         struct series *s;
-        bool ok = querier_select(q, &c->job->sets[i], &hints, &set, err);
-        while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_goes_on(c, err))) {
+        bool ok = v1_hold(c, keep->used_bytes, err) && querier_select(q, &c->job->sets[i], &hints, &set, err);
+        while (ok && (ok = series_set_next(set, &s, err)) && s) {
             if (keep->used_bytes > v1_memory_max(c))
                 return err_set(err, ERR_LIMIT, "more than %zu bytes of series; use limit or narrower selectors", v1_memory_max(c));
             MEM_RESERVE(all->v, all->capacity, all->n + 1);
             all->v[all->n++] = labels_copy(keep, s->labels);
+            ok = v1_hold(c, keep->used_bytes + all->n * sizeof *all->v, err);
         }
         if (!ok)
             return false;

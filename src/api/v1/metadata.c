@@ -84,7 +84,7 @@ static bool collect_families(struct families *f, struct err *err)
     if (!storage_querier(c->v1->local, f->arena, now - METADATA_AGE_MS, now + METADATA_AGE_MS, &q, err))
         return false;
     bool ok = querier_select(q, &ms, NULL, &set, err);
-    while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_goes_on(c, err))) {
+    while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_hold(c, 0, err))) {
         struct series_metadata m;
         struct str name = labels_get(s->labels, STR("__name__"));
         if (querier_metadata(q, s->labels, &m) && (c->job->label.n == 0 || str_eq(family_name(name, m.type), c->job->label)))

@@ -111,11 +111,6 @@ void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(str
     v1_run(c, work);
 }
 
-bool v1_goes_on(const struct api_call *c, struct err *err)
-{
-    return !atomic_load_explicit(&c->job->stop, memory_order_relaxed) || err_set(err, ERR_TIMEOUT, "query timed out in query execution");
-}
-
 size_t v1_memory_max(const struct api_call *c)
 {
     return c->v1->memory_max_bytes ? c->v1->memory_max_bytes : PROMQL_MEMORY_MAX;

@@ -67,7 +67,9 @@ struct api_v1_job *v1_job(struct api_call *c); /* the call's job, made when firs
 void v1_run(struct api_call *c, void (*work)(struct api_call *c)); /* goes on in `work`, there */
 void v1_run_upkeep(struct api_call *c, void (*work)(struct api_call *c)); /* the same, and never shed */
 void v1_run_on(struct api_call *c, enum api_v1_threads threads, void (*work)(struct api_call *c));
-MUST_CHECK bool v1_goes_on(const struct api_call *c, struct err *err); /* false: the job's time is over */
 size_t v1_memory_max(const struct api_call *c);
+/* The job has so much memory now, of what all queries share; what it said last counts until a pulled answer is taken or given up.
+ * To be said now and then: ERR_LIMIT, or ERR_TIMEOUT if the job is to stop. */
+MUST_CHECK bool v1_hold(struct api_call *c, size_t bytes, struct err *err);
 
 #endif

@@ -201,6 +201,25 @@ static void an_old_record_does_not_bring_back_what_was_collected(void **state)
     alert_store_free(st);
 }
 
+static void early_ends_are_remembered_for_a_hundred_thousand_alerts(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    struct alert_slot *s;
+    char name[16];
+    for (int i = 0; i <= 100000; i++) {
+        snprintf(name, sizeof name, "%d", i);
+        put(st, name, 0, 3000, 0, &s);
+        put(st, name, 0, 10, 10, &s);
+    }
+    alert_store_gc(st, at(20), &(uint32_t){ 0 }, 200000);
+    struct label last = { STR("alertname"), STR("99999") }, beyond = { STR("alertname"), STR("100000") };
+    const struct alert_spec recorded[] = { spec_of(&last, 1, 0, 3000, 0), spec_of(&beyond, 1, 0, 3000, 0) };
+    assert_int_equal(alert_store_merge(st, at(20), &recorded[0], &s), ALERT_OLDER);
+    assert_int_equal(alert_store_merge(st, at(20), &recorded[1], &s), ALERT_NEW);
+    alert_store_free(st);
+}
+
 static size_t ends_seen;
 static void on_end(void *arg, struct alert_slot *s)
 {
@@ -592,6 +611,7 @@ int main(void)
         cmocka_unit_test(what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed),
         cmocka_unit_test(numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them),
         cmocka_unit_test(a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
+        cmocka_unit_test(early_ends_are_remembered_for_a_hundred_thousand_alerts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
