@@ -174,8 +174,10 @@ static void groups_by_labels(struct summary *s, uint8_t *seen)
     const struct dispatch_view *v = s->l.view;
     struct map64 known = { 0 }; /* id -> index + 1 */
     size_t capacity = 0;
-    for (size_t i = 0; i < v->groups_count; i++) {
-        const struct dispatch_group_row *row = &v->groups[i];
+    for (size_t i = 0; i < 2 * v->groups_count; i++) { /* an alert is taken once, so muted groups come last */
+        const struct dispatch_group_row *row = &v->groups[i % v->groups_count];
+        if ((row->muted_by_count > 0) != (i >= v->groups_count))
+            continue;
         for (size_t k = 0; s->l.route_passes[row->route->index] && k < row->alerts_count; k++) {
             uint32_t at = row->alerts[k];
             if (seen[at] || !concerns(s, &v->alerts[at]))
