@@ -151,6 +151,119 @@ static void names_and_clocks_that_cannot_be_are_refused(void **state)
     api_groups_deinit(&x);
 }
 
+/* Why it is refused; empty: it is not. */
+static const char *refusal(struct api_groups *g, struct str space, struct str name, struct str text)
+{
+    static struct err err;
+    struct buf news = { 0 };
+    bool ok = api_groups_set(g, space, name, text, NOW, &news, &err);
+    assert_int_equal(news.n > 0, ok);
+    buf_deinit(&news);
+    return ok ? "" : err.text;
+}
+
+static void each_limit_may_be_reached_and_not_passed(void **state)
+{
+    static const char too_many[] = "there are too many groups (at most 10000, of 67108864 bytes together)";
+    struct api_groups g = { 0 };
+    struct buf x = { 0 };
+    (void)state;
+    buf_fill(&x, 'x', API_GROUP_BYTES_MAX + 1);
+    assert_string_equal(refusal(&g, str_of(x.p, 240), str_of(x.p, 1024), str_of(x.p, API_GROUP_BYTES_MAX)), "");
+    assert_string_equal(refusal(&g, str_of(x.p, 241), STR("g"), STR("t")), "the name of the namespace is too long");
+    assert_string_equal(refusal(&g, STR("s"), str_of(x.p, 1025), STR("t")), "the name of the group is too long");
+    assert_string_equal(refusal(&g, STR("s"), STR("g"), buf_view(&x)), "a group may have 1048576 bytes");
+    assert_string_equal(refusal(&g, STR_EMPTY, STR("g"), STR("t")), "a namespace and a group must have names");
+    assert_string_equal(refusal(&g, STR("\xff"), STR("g"), STR("t")),
+                        "the names of a namespace and a group must be UTF-8");
+    assert_string_equal(refusal(&g, STR("s"), STR("\xff"), STR("t")),
+                        "the names of a namespace and a group must be UTF-8");
+    assert_string_equal(refusal(&g, str_of(x.p, 240), str_of(x.p, 1024), STR("abc")), "");
+    assert_int_equal(g.bytes, 3);
+    g.bytes = API_GROUPS_BYTES_MAX - 2;
+    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("12")), "");
+    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("34")), "");
+    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("123")), too_many);
+    api_groups_deinit(&g);
+    for (int i = 0; i <= API_GROUPS_MAX; i++) {
+        buf_reset(&x);
+        buf_printf(&x, "%05d", i);
+        assert_string_equal(refusal(&g, STR("s"), buf_view(&x), STR("t")), i < API_GROUPS_MAX ? "" : too_many);
+    }
+    assert_string_equal(refusal(&g, STR("s"), STR("00000"), STR("changed")), "");
+    api_groups_deinit(&g);
+    buf_deinit(&x);
+}
+
+/* `to` reads the file of `from`. */
+static void restart(const struct api_groups *from, struct api_groups *to, wall_ms at)
+{
+    struct buf file = { 0 }, answer = { 0 };
+    struct err err;
+    api_groups_deinit(to);
+    api_groups_write(from, &file);
+    assert_true(api_groups_hear(to, buf_view(&file), NOW + at, &answer, &err));
+    assert_int_equal(answer.n, 0);
+    buf_deinit(&file);
+}
+
+static void deletions_are_kept_for_a_week_and_until_they_are_saved(void **state)
+{
+    struct api_groups x = { 0 }, y = { 0 };
+    struct buf out = { 0 };
+    struct str space;
+    (void)state;
+    set(&x, "s", "gone", "", 0);
+    set(&x, "t", "there", "t\n", 0);
+    restart(&x, &y, -DAY - 1);
+    assert_int_equal(y.n, 0);
+    restart(&x, &y, -DAY);
+    assert_int_equal(y.n, 2);
+    restart(&x, &y, 7 * DAY + 1);
+    assert_int_equal(y.n, 1);
+    restart(&x, &y, 7 * DAY);
+    assert_false(api_groups_write_yaml(&y, STR("s"), STR("groups"), &out));
+    api_groups_summary(&y, NOW + 8 * DAY, &out);
+    assert_int_equal(y.n, 2);
+    assert_true(api_groups_unsaved(&y, &space) && str_eq(space, STR("s")));
+    assert_true(api_groups_unsaved(&y, &space) && str_eq(space, STR("t")));
+    api_groups_summary(&y, NOW + 7 * DAY, &out);
+    assert_int_equal(y.n, 2);
+    api_groups_summary(&y, NOW + 7 * DAY + 1, &out);
+    assert_int_equal(y.n, 1);
+    buf_deinit(&out);
+    api_groups_deinit(&x);
+    api_groups_deinit(&y);
+}
+
+static void a_peer_is_told_only_what_it_lacks(void **state)
+{
+    struct api_groups x = { 0 }, y = { 0 }, listener = { 0 };
+    struct buf summary = { 0 }, listing = { 0 }, told = { 0 }, nothing = { 0 };
+    struct err err;
+    (void)state;
+    set(&x, "s", "same", "1\n", 0), set(&y, "s", "same", "1\n", 0);
+    set(&x, "s", "older", "1\n", 0), set(&y, "s", "older", "2\n", 1);
+    set(&x, "s", "newer", "1\n", 1), set(&y, "s", "newer", "1\n", 0);
+    api_groups_summary(&x, NOW, &summary);
+    assert_true(api_groups_hear(&y, buf_view(&summary), NOW, &listing, &err));
+    assert_true(api_groups_hear(&x, buf_view(&listing), NOW, &told, &err));
+    assert_true(api_groups_hear(&listener, buf_view(&told), NOW, &nothing, &err));
+    assert_true(listener.n == 1 && nothing.n == 0);
+    expect(&listener, "s", "newer", "1\n");
+    api_groups_deinit(&y);
+    assert_int_equal(talk(&x, &y, 0), 3); /* and who has nothing, all of it */
+    assert_int_equal(y.n, 3);
+    assert_false(api_groups_hear(&y, STR("\x01\x08"), NOW, &nothing, &err));
+    assert_int_equal(nothing.n, 0);
+    buf_deinit(&summary);
+    buf_deinit(&listing);
+    buf_deinit(&told);
+    api_groups_deinit(&x);
+    api_groups_deinit(&y);
+    api_groups_deinit(&listener);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -159,6 +272,9 @@ int main(void)
         cmocka_unit_test(a_change_counts_although_the_clock_went_back),
         cmocka_unit_test(a_namespace_is_one_file),
         cmocka_unit_test(names_and_clocks_that_cannot_be_are_refused),
+        cmocka_unit_test(each_limit_may_be_reached_and_not_passed),
+        cmocka_unit_test(deletions_are_kept_for_a_week_and_until_they_are_saved),
+        cmocka_unit_test(a_peer_is_told_only_what_it_lacks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

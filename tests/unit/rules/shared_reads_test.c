@@ -70,11 +70,79 @@ static void a_rule_sees_what_the_one_before_it_wrote(void **state)
     memory_storage_free(st);
 }
 
+static void what_is_kept_is_of_one_range_and_stays_while_others_are_written(void **state)
+{
+    struct storage *st = memory_storage_new();
+    struct shared_reads r;
+    (void)state;
+    shared_reads_init(&r);
+    for (int64_t t = 1000; t <= 4000; t += 1000)
+        put(st, "x", t, (double)t);
+    for (int turn = 0; turn < 2; turn++) {
+        shared_reads_begin(&r, st, 4000);
+        for (int i = 0; i < 2; i++) {
+            assert_true(ask(&r.storage, "sum_over_time(x[2s])", 4000) == 7000);
+            assert_true(ask(&r.storage, "sum_over_time(x[3s])", 4000) == 9000);
+            assert_true(ask(&r.storage, "sum_over_time(x[2s] offset 1s)", 4000) == 5000);
+            assert_true(ask(&r.storage, "sum_over_time(y[2s])", 4000) == -1);
+            shared_reads_wrote(&r, STR("y"));
+        }
+        assert_true(ask(&r.storage, "x", 4000) == 4000); /* once a turn: not worth keeping */
+        shared_reads_end(&r);
+    }
+    assert_int_equal(r.served, 3);
+    shared_reads_deinit(&r);
+    memory_storage_free(st);
+}
+
+static void histograms_are_not_kept_and_the_rest_is_the_stores(void **state)
+{
+    struct storage *st = memory_storage_new();
+    const struct labels ls = { &(struct label){ STR("__name__"), STR("h") }, 1 };
+    struct shared_reads r;
+    struct appender *ap;
+    struct querier *q;
+    struct exemplar_series *with;
+    struct series_metadata about;
+    struct strs names, values;
+    struct arena a;
+    struct err err;
+    series_ref ref = 0;
+    size_t n;
+    int64_t start;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    shared_reads_init(&r);
+    shared_reads_begin(&r, st, 5);
+    assert_true(storage_appender(&r.storage, NULL, &ap, &err));
+    assert_int_equal(append_histogram(ap, &ref, &ls, 5, NULL, &(struct float_histogram){ .count = 3 }), APPEND_OK);
+    assert_int_equal(append_exemplar(ap, ref, &(struct exemplar){ .t = 5 }), APPEND_OK);
+    assert_int_equal(append_metadata(ap, ref, &(struct series_metadata){ 0 }), APPEND_OK);
+    assert_true(append_commit(ap, &err));
+    for (int turn = 0; turn < 2; turn++) {
+        assert_true(ask(&r.storage, "histogram_count(h) + histogram_count(h)", 5) == 6);
+        shared_reads_end(&r);
+        shared_reads_begin(&r, st, 5);
+    }
+    assert_int_equal(r.served, 0);
+    assert_true(storage_start_time(&r.storage, &start) && start == 5);
+    assert_true(storage_querier(&r.storage, &a, 0, 9, &q, &err) && querier_metadata(q, ls, &about));
+    assert_true(querier_label_names(q, NULL, 0, &names, &err) &&
+                querier_label_values(q, names.v[0], NULL, 0, &values, &err));
+    assert_true(values.n == 1 && querier_exemplars(q, &(struct matchers){ 0 }, 1, &with, &n, &err) && n == 1);
+    querier_close(q);
+    shared_reads_deinit(&r);
+    arena_deinit(&a);
+    memory_storage_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_two_rules_select_is_read_once),
         cmocka_unit_test(a_rule_sees_what_the_one_before_it_wrote),
+        cmocka_unit_test(what_is_kept_is_of_one_range_and_stays_while_others_are_written),
+        cmocka_unit_test(histograms_are_not_kept_and_the_rest_is_the_stores),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,214 @@
+/* What a group's evaluation writes, tells, reports and counts. Times are since 1970. */
+#include "lib/scenario.h"
+
+#include "lib/given_rules.h"
+#include "lib/spy_store.h"
+#include "rules/rule_file.h"
+
+static struct {
+    struct rule_world world;
+    struct rule_list *groups;
+    struct metric_registry *registry;
+    struct rule_stats *stats;
+    _Atomic int stop;
+    size_t queries;
+} w;
+
+static const char *show_time(rule_time t)
+{
+    return t == RULE_NEVER ? "never" : arena_printf(scenario_arena(), "%.15gs", (double)t / 1e9).p;
+}
+
+static void tell(void *arg, const struct alert_spec *v, size_t n)
+{
+    (void)arg;
+    for (const struct alert_spec *a = v; a < v + n; a++)
+        scenario_say("tell %s %s from %s until %s%s%.*s", scenario_show(a->labels), scenario_show(a->annotations),
+                     show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
+                     show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS), scenario_has("url") ? " " : "",
+                     STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
+}
+
+static size_t query_begins(void *arg, struct str query)
+{
+    (void)arg;
+    if (scenario_has("queries"))
+        scenario_say("query %zu begins: %.*s", w.queries + 1, STR_ARG(query));
+    return ++w.queries;
+}
+
+static void report(void *arg, const struct rule_report *r)
+{
+    (void)arg;
+    if (r->what)
+        scenario_say("%.*s;%.*s[%zu] %.*s: %s: %s", STR_ARG(r->file), STR_ARG(r->group), r->index, STR_ARG(r->rule),
+                     r->what, r->err->text);
+    else if (scenario_has("queries"))
+        scenario_say("query %zu of %.*s for %lld has ended%s%s", r->begun, STR_ARG(r->query), (long long)r->at,
+                     r->stats ? " with statistics" : "", r->err ? " badly" : "");
+}
+
+/* Backwards, to show that the order does not matter. */
+static void side_by_side(void *arg, void (*run)(void *ctx, size_t i), void *ctx, size_t n)
+{
+    (void)arg;
+    scenario_say("%zu side by side", n);
+    while (n)
+        run(ctx, --n);
+}
+
+/* Its further lines answer: "BEGINNING-OF-THE-QUERY LABELS VALUE". */
+static bool ask(void *arg, struct arena *a, const struct rule_question *q, struct rule_elements *out, struct err *err)
+{
+    struct rule_element *v = arena_alloc_array(a, 8, sizeof *v);
+    (void)arg;
+    *out = (struct rule_elements){ v, 0 };
+    scenario_say("ask %.*s at %lld%s", STR_ARG(q->query), (long long)q->at_ms, q->partial ? ", partly" : "");
+    for (struct str rest = str_trim(scenario_more()), line, begins, labels; rest.n && str_split(&rest, '\n', &line);)
+        if (str_split(&line, ' ', &begins) && str_starts(q->query, begins) && str_split(&line, ' ', &labels))
+            v[out->n++] = (struct rule_element){ scenario_labels(labels), scenario_f64(line), NULL };
+    return !scenario_has("fails") || !str_starts(q->query, scenario_option("fails")) ||
+           err_set(err, ERR_UNAVAILABLE, "nobody answers");
+}
+
+/* ---- verbs ---- */
+
+static void count(void)
+{
+    for (size_t i = 0; i < w.groups->n; i++)
+        rule_stats_group(w.stats, w.groups->v[i]);
+}
+
+/* rules: a start. reload: the first group inherits from the one before. */
+static void rules(void)
+{
+    struct rule_list *before = w.groups;
+    w.groups = given_rules();
+    if (str_eq(scenario_word(0), STR("reload"))) {
+        scenario_say("%s", rule_group_eq(w.groups->v[0], before->v[0]) ? "the same" : "another");
+        rule_group_inherit(w.groups->v[0], before->v[0]);
+    }
+    rule_list_release(before);
+    count();
+}
+
+/* world [--offset=] [--resend=] [--grace=] [--own-page] [--side-by-side] [--asks] [--cancelled] */
+static void world(void)
+{
+    w.world.query_offset_ms = scenario_span("offset", 0);
+    w.world.resend_ms = scenario_span("resend", 60000);
+    w.world.grace_ms = scenario_span("grace", 0);
+    w.world.graph_before = scenario_has("own-page") ? STR("/q?e=") : STR_EMPTY;
+    w.world.side_by_side = scenario_has("side-by-side") ? side_by_side : NULL;
+    w.world.ask = scenario_has("asks") ? ask : NULL;
+    w.stop = scenario_has("cancelled") ? PROMQL_CANCELLED : PROMQL_GO_ON;
+}
+
+/* evaluate AT.. [--queries] [--url] */
+static void evaluate(void)
+{
+    for (size_t i = 1; scenario_word(i).n; i++)
+        given_rules_evaluate(w.groups, &w.world, scenario_ms(scenario_word(i)));
+}
+
+static void retire(void)
+{
+    rule_group_retire(w.groups->v[0], &w.world, scenario_ms(scenario_word(1)) * RULE_NS_PER_MS + 1);
+    rule_stats_forget(w.stats, w.groups->v[0]);
+}
+
+static void say_group(void *arg, const struct rule_group_view *g)
+{
+    (void)arg;
+    scenario_say("group evaluated at %s%s", show_time(g->evaluated_at), g->evaluation_s > 0 ? ", which took time" : "");
+}
+
+static void say_rule(void *arg, const struct rule_view *r)
+{
+    (void)arg;
+    scenario_say("%.*s: %.*s%s%.*s", STR_ARG(r->name), STR_ARG(r->health), r->last_error.n ? ", " : "",
+                 STR_ARG(r->last_error));
+    for (size_t i = 0; i < r->alerts_count; i++) {
+        const struct rule_alert *a = r->alerts[i];
+        scenario_say("  %s %s %.*s %g: active %s, fired %s, missed %s, resolved %s", scenario_show(a->labels),
+                     scenario_show(a->annotations), STR_ARG(rule_state_text(a->state)), a->value,
+                     show_time(a->active_at), show_time(a->fired_at), show_time(a->keep_firing_since),
+                     show_time(a->resolved_at));
+    }
+}
+
+static void state(void)
+{
+    rule_group_read(w.groups->v[0],
+                    &(struct rule_reader){ .group = scenario_has("group") ? say_group : NULL, .rule = say_rule });
+}
+
+static void counters(void)
+{
+    scenario_say_metrics(w.registry, scenario_word(1));
+}
+
+/* check [--legacy] [--group] [--ruler]: a file */
+static void check(void)
+{
+    const struct rule_file_options options = { .names = scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8,
+                                               .is_group = scenario_has("group"),
+                                               .of_ruler = scenario_has("ruler") };
+    struct rule_file f;
+    struct buf text = { 0 };
+    bool ok = rule_file_parse(&f, scenario_more(), &options);
+    for (size_t i = 0; i < f.errors_count; i++)
+        scenario_say("%.*s", STR_ARG(f.errors[i]));
+    for (size_t i = 0; ok && i < f.groups_count; i++)
+        rule_file_write_group(&f, i, &text);
+    if (text.n)
+        scenario_say("%.*s", STR_ARG(str_trim(buf_view(&text))));
+    buf_deinit(&text);
+    rule_file_deinit(&f);
+}
+
+static void begin(void)
+{
+    static const struct alert_sink sink = { .send = tell };
+    memset(&w, 0, sizeof w);
+    w.registry = metric_registry_new();
+    w.stats = rule_stats_new(w.registry);
+    w.world = (struct rule_world){ .storage = spy_store_begin(),
+                                   .sink = &sink,
+                                   .external_url = STR("http://p"),
+                                   .path_prefix = STR("/x"),
+                                   .external_labels = scenario_labels(STR("site=s")),
+                                   .resend_ms = 60000,
+                                   .outage_tolerance_ms = 3600000,
+                                   .query.stop = &w.stop,
+                                   .query_begins = query_begins,
+                                   .report = report };
+}
+
+static void end(void)
+{
+    rule_list_release(w.groups);
+    metric_registry_free(w.registry);
+    rule_stats_free(w.stats);
+    spy_store_end();
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "rules", rules },
+        { "reload", rules },
+        { "world", world },
+        { "evaluate", evaluate },
+        { "retire", retire },
+        { "state", state },
+        { "counters", counters },
+        { "check", check },
+        { "series", spy_store_series },
+        { "store", spy_store_set },
+        { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/rules/recording.scn", "tests/unit/rules/alerting.scn",
+                                         "tests/unit/rules/rule_file.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}
