@@ -56,9 +56,10 @@ if(lib_sources)
 endif()
 set(TEST_INCLUDES ${PROJECT_SOURCE_DIR}/tests)
 
-# Unit tests link their own folder and what is below it: a test that needs more is not a unit test. Routing is tested on
+# Unit tests link their own folder and what is below it: a test that needs more is not a unit test. Routing and scraping are tested on
 # configurations as users write them, so those tests link the reader of files too.
 set(TEST_LIBS_dispatch tocsin_config)
+set(TEST_LIBS_scrape tocsin_config)
 set(UNIT_FOLDERS ${ALL_FOLDERS})
 if(TOCSIN_FUZZ)
   set(UNIT_FOLDERS "")

@@ -1,0 +1,266 @@
+/* A job as it is configured: its targets, and what their pages become. A target is scraped at 1000, 2000, .. ms. */
+#include "lib/scenario.h"
+
+#include "lib/given_config.h"
+#include "lib/pb_text.h"
+#include "lib/spy_store.h"
+#include "scrape/content_int.h"
+#include "scrape/intake_int.h"
+#include "scrape/series_int.h"
+
+static struct {
+    const struct config *config;
+    struct storage *store;
+    struct scrape_stats stats;
+    struct metric_registry *registry;
+    struct scrape_pools *pools;
+    struct target *target; /* the last that started */
+    struct scrape_cache cache;
+    struct intake intake;
+    wall_ms now;
+} w;
+
+static void on_start(void *arg, struct target *t, struct scrape_job *job)
+{
+    (void)arg, (void)job;
+    target_release(w.target);
+    w.target = target_retain(t);
+    t->cache = &w.cache;
+    if (scenario_has("quiet"))
+        return;
+    scenario_say("start %.*s %s every %lld ms, within %lld%s%s%s", STR_ARG(t->url), scenario_show(t->visible),
+                 (long long)t->interval_ms, (long long)t->timeout_ms, t->native_histograms ? ", native" : "",
+                 t->always_classic_histograms ? ", classic" : "", t->classic_to_nhcb ? ", converted" : "");
+    if (scenario_has("all"))
+        scenario_say("%s", scenario_show(t->labels));
+}
+
+static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
+{
+    (void)arg, (void)job;
+    scenario_say("change %.*s%s", STR_ARG(t->url), keep_series ? "" : ", with other series");
+}
+
+static void on_stop(void *arg, struct target *t, bool mark)
+{
+    (void)arg;
+    scenario_say("stop %.*s%s", STR_ARG(t->url), mark ? "" : ", unmarked");
+}
+
+static void release_config(void *config)
+{
+    config_release(config);
+}
+
+static const struct scrape_config *job(void)
+{
+    return w.config->prometheus.jobs[0];
+}
+
+/* ---- targets ---- */
+
+/* config [--accept] */
+static void configure(void)
+{
+    struct scrape_job *jobs[4];
+    given_config(&w.config);
+    for (size_t i = 0; i < w.config->prometheus.jobs_count; i++) {
+        jobs[i] =
+            scrape_job_new(w.config->prometheus.jobs[i], (void *)(uintptr_t)config_retain(w.config), release_config);
+        scrape_job_release(scrape_job_retain(jobs[i]));
+        if (scenario_has("accept"))
+            scenario_say("%.*s", STR_ARG(jobs[i]->accept));
+    }
+    scrape_pools_apply(w.pools, jobs, w.config->prometheus.jobs_count);
+}
+
+/* discover LABELS.. [--group=LABELS] [--all] [--quiet]: of the first job; a name alone is the address */
+static void discover(void)
+{
+    struct labels targets[16];
+    size_t n = 0;
+    for (; scenario_word(n + 1).n; n++)
+        targets[n] = scenario_labels(arena_printf(scenario_arena(), "__address__=%s", scenario_word(n + 1).p));
+    const struct target_group *g =
+        target_group_new(&(struct target_group){ .source = STR("s"),
+                                                 .labels = scenario_labels(scenario_option("group")),
+                                                 .targets = targets,
+                                                 .targets_count = n });
+    const struct target_set *set = target_set_new(&g, 1);
+    for (int64_t i = 0; i < scenario_number("times", 1); i++)
+        scrape_pools_update(w.pools, job()->job_name, set);
+    target_set_release(set);
+    target_group_release(g);
+}
+
+static void say_pool(void *arg, const struct scrape_pool_view *v)
+{
+    (void)arg;
+    scenario_say("%.*s: %zu dropped, %zu of them kept", STR_ARG(v->name), v->dropped_total, v->dropped_count);
+    for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
+        scenario_say("  %u: %.*s%s%.*s", p->place.at, STR_ARG(p->target->url), p->target->forced_error.n ? ", " : "",
+                     STR_ARG(p->target->forced_error));
+}
+
+static void pools(void)
+{
+    scrape_pools_read(w.pools, say_pool, NULL);
+}
+
+static void counters(void)
+{
+    scrape_pools_collect(w.pools, &w.stats);
+    scenario_say_metrics(w.registry, scenario_word(1));
+}
+
+/* ---- pages ---- */
+
+/* type [CONTENT-TYPE] */
+static void content_type(void)
+{
+    enum expfmt_syntax syntax;
+    struct err err = { 0 };
+    if (content_syntax(job(), scenario_word(1), scenario_arena(), &syntax, &err))
+        scenario_say("%s", syntax == EXPFMT_SYNTAX_TEXT          ? "text"
+                           : syntax == EXPFMT_SYNTAX_OPENMETRICS ? "OpenMetrics"
+                                                                 : "protobuf");
+    else
+        scenario_say_err(&err);
+}
+
+static struct str body(void)
+{
+    struct buf b = { 0 };
+    for (int64_t i = 0; i < scenario_number("series", 0); i++)
+        buf_printf(&b, "m%lld 1\n", (long long)(i + scenario_number("from", 0)));
+    if (!scenario_has("pb")) {
+        buf_str(&b, scenario_more());
+        return arena_str_take(scenario_arena(), &b);
+    }
+    return str_from(pb_of_text(arena_printf(scenario_arena(), "1{%s}", scenario_more().p)),
+                    1); /* one family, behind its length */
+}
+
+static void say_counts(const struct intake_counts *c)
+{
+    const struct {
+        const char *name;
+        uint64_t n;
+    } rows[] = {
+        { "scraped", c->scraped },
+        { "kept", c->kept },
+        { "added", c->added },
+        { "left out", c->left_out },
+        { "out of order", c->out_of_order },
+        { "twice", c->duplicates },
+        { "out of bounds", c->out_of_bounds },
+        { "exemplars out of order", c->exemplars_out_of_order },
+    };
+    struct buf b = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        if (rows[i].n || i == 0)
+            buf_printf(&b, "%s%llu %s", i ? ", " : "", (unsigned long long)rows[i].n, rows[i].name);
+    scenario_say("%s", arena_str_take(scenario_arena(), &b).p);
+}
+
+/* page [--om] [--pb] [--series=N --from=] [--schema=] [--type-and-unit] [--times=], as the scraping thread takes it */
+static void one_page(void)
+{
+    const struct intake_rules rules = { job(),
+                                        w.target->visible,
+                                        w.target->native_histograms,
+                                        w.target->always_classic_histograms,
+                                        w.target->classic_to_nhcb,
+                                        scenario_has("type-and-unit"),
+                                        (int32_t)scenario_number("schema", 8) };
+    struct intake_page p = { .rules = &rules,
+                             .cache = &w.cache,
+                             .stats = &w.stats,
+                             .body = body(),
+                             .t = w.now += 1000,
+                             .t_max = scenario_number("latest", 100000),
+                             .syntax = scenario_has("pb")   ? EXPFMT_SYNTAX_PROTOBUF
+                                       : scenario_has("om") ? EXPFMT_SYNTAX_OPENMETRICS
+                                                            : EXPFMT_SYNTAX_TEXT };
+    enum intake_state state = INTAKE_MORE;
+    struct err err = { 0 };
+    assert_true(storage_appender(w.store, NULL, &p.appender, &err));
+    for (intake_begin(&w.intake, &p); state == INTAKE_MORE;)
+        state = intake_go_on(&w.intake, 4, &err);
+    if (state == INTAKE_FAILED) {
+        scenario_say_err(&err);
+        append_rollback(p.appender);
+        assert_true(storage_appender(w.store, NULL, &p.appender, &err));
+        intake_nothing(&w.intake, &p);
+    }
+    assert_true(append_commit(p.appender, &err));
+}
+
+static void page(void)
+{
+    for (int64_t i = 0; i < scenario_number("times", 1); i++)
+        one_page();
+    say_counts(&w.intake.counts);
+}
+
+static void say_family(void *arg, const struct target_metadata *m)
+{
+    (void)arg;
+    scenario_say("%.*s: %.*s [%.*s] [%.*s]", STR_ARG(m->family), STR_ARG(series_type_text(m->type)), STR_ARG(m->unit),
+                 STR_ARG(m->help));
+}
+
+static void metadata(void)
+{
+    target_metadata_read(w.target, scenario_word(1), say_family, NULL);
+}
+
+static void report_series(void)
+{
+    scenario_say("%s", scenario_show(series_of_report(w.target->visible, STR("up"), scenario_arena())));
+}
+
+static void begin(void)
+{
+    memset(&w, 0, sizeof w);
+    w.store = spy_store_begin();
+    w.registry = metric_registry_new();
+    metric_stats_init(scrape_metrics, scrape_metrics_count, &w.stats);
+    metric_registry_add(w.registry, scrape_metrics, scrape_metrics_count, &w.stats, NULL, NULL);
+    w.pools = scrape_pools_new(
+        &(struct scrape_pools_options){ .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
+    cache_init(&w.cache);
+    intake_init(&w.intake, 7);
+}
+
+static void end(void)
+{
+    intake_deinit(&w.intake);
+    cache_deinit(&w.cache);
+    target_release(w.target);
+    scrape_pools_free(w.pools);
+    metric_registry_free(w.registry);
+    metric_stats_deinit(scrape_metrics, scrape_metrics_count, &w.stats);
+    config_release(w.config);
+    spy_store_end();
+    memset(&w, 0, sizeof w); /* what is still held is a leak */
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "config", configure },
+        { "discover", discover },
+        { "pools", pools },
+        { "counters", counters },
+        { "type", content_type },
+        { "page", page },
+        { "metadata", metadata },
+        { "up", report_series },
+        { "series", spy_store_series },
+        { "store", spy_store_set },
+        { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/scrape/targets.scn", "tests/unit/scrape/pages.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}
