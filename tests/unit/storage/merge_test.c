@@ -9,6 +9,8 @@
 #include "storage/memory.h"
 #include "storage/merge.h"
 
+#include <stdlib.h>
+
 struct fixture {
     struct arena arena;
     struct storage *st[3];
@@ -281,6 +283,298 @@ static void a_source_that_fills_holes_keeps_apart(void **state)
     querier_close(q);
 }
 
+/* ---- many sources against a model ---- */
+
+enum { SOURCES_MAX = 7, NAMES = 6, INSTANTS = 12 };
+enum { NO_SAMPLE, A_FLOAT, A_HISTOGRAM };
+
+/* Its samples have its number as their value. Each has an exemplar and a chunk, which are the same in all sources. */
+struct source {
+    struct querier base;
+    struct series_set set;
+    struct source_series {
+        struct series base;
+        struct source *of;
+        uint8_t kinds[INSTANTS];
+    } series[NAMES];
+    size_t number, n, at;
+    size_t fails_at; /* the series instead of which it fails; all its lists fail if that is the first */
+    bool closed;
+};
+
+static struct source *source_of(const struct querier *q)
+{
+    return (struct source *)(uintptr_t)q;
+}
+
+static bool is_up(const struct source *s, size_t at, struct err *err)
+{
+    return at != s->fails_at || err_set(err, ERR_IO, "source %zu fails", s->number);
+}
+
+static bool source_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+{
+    const struct source_series *s = container_of(base, struct source_series, base);
+    (void)err;
+    for (int64_t t = mint; t <= maxt; t++)
+        if (s->kinds[t])
+            push_any(out, t, s->kinds[t] == A_HISTOGRAM, (double)s->of->number);
+    return true;
+}
+
+static bool source_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
+                          struct err *err)
+{
+    const struct source_series *s = container_of(base, struct source_series, base);
+    const char number = (char)s->of->number;
+    for (int64_t t = mint; t <= maxt; t++)
+        if (s->kinds[t] && !visit(arg, &(struct encoded_chunk){ t, t, CHUNK_XOR, { &number, 1 } }, err))
+            return false;
+    return true;
+}
+
+static bool source_next(struct series_set *set, struct series **out, struct err *err)
+{
+    struct source *s = container_of(set, struct source, set);
+    *out = s->at < s->n ? &s->series[s->at].base : NULL;
+    return is_up(s, s->at++, err);
+}
+
+static bool source_select(struct querier *q, const struct matchers *ms, const struct select_hints *h,
+                          struct series_set **set, struct err *err)
+{
+    (void)ms, (void)err;
+    assert_true(h->step_ms == 5 && !h->unsorted);
+    *set = &source_of(q)->set;
+    return true;
+}
+
+static bool source_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out, struct err *err)
+{
+    const struct source *s = source_of(q);
+    (void)ms;
+    *out = (struct strs){ arena_alloc_array(q->arena, NAMES, sizeof *out->v), 0 };
+    for (; out->n < s->n && (limit == 0 || out->n < limit); out->n++)
+        out->v[out->n] = s->series[out->n].base.labels.v->value;
+    return is_up(s, 0, err);
+}
+
+static bool source_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit, struct strs *out,
+                          struct err *err)
+{
+    (void)name;
+    return source_names(q, ms, limit, out, err);
+}
+
+static bool source_exemplars(struct querier *q, const struct matchers *sets, size_t count, struct exemplar_series **out,
+                             size_t *n, struct err *err)
+{
+    const struct source *s = source_of(q);
+    (void)sets, (void)count;
+    *out = arena_alloc_array(q->arena, *n = s->n, sizeof **out);
+    for (size_t i = 0; i < s->n; i++) {
+        struct exemplar *v = arena_alloc_array(q->arena, INSTANTS, sizeof *v);
+        (*out)[i] = (struct exemplar_series){ s->series[i].base.labels, v, 0 };
+        for (int64_t t = 0; t < INSTANTS; t++)
+            if (s->series[i].kinds[t])
+                v[(*out)[i].n++].t = t;
+    }
+    return is_up(s, 0, err);
+}
+
+static bool source_metadata(struct querier *q, struct labels series, struct series_metadata *out)
+{
+    (void)series;
+    out->type = (enum series_type)source_of(q)->number;
+    return source_of(q)->number >= 2;
+}
+
+static struct strs source_warnings(const struct querier *q)
+{
+    static struct str text = STR_INIT("of all but the first");
+    return (struct strs){ &text, source_of(q)->number > 0 };
+}
+
+static void source_close(struct querier *q)
+{
+    source_of(q)->closed = true;
+}
+
+struct model {
+    struct source v[SOURCES_MAX];
+    struct merge_source how[SOURCES_MAX];
+    size_t n;
+    struct label names[NAMES];
+};
+
+static struct querier *model_init(struct model *m, struct rng *rng, struct arena *a)
+{
+    static const struct series_ops series_ops = { source_read, source_chunks };
+    static const struct series_set_ops set_ops = { source_next };
+    static const struct querier_ops ops = { source_select,   source_values,   source_names, source_exemplars,
+                                            source_metadata, source_warnings, source_close };
+    *m = (struct model){ .n = 1 + rng_below(rng, SOURCES_MAX) };
+    for (size_t i = 0; i < m->n; i++) {
+        struct source *s = &m->v[i];
+        *s = (struct source){
+            .base = { &ops, a, 0, INSTANTS }, .set.ops = &set_ops, .number = i, .fails_at = rng_below(rng, 25)
+        };
+        m->how[i] = (struct merge_source){ &s->base, m->n == 1 || rng_below(rng, 3), (int64_t)rng_below(rng, 3) };
+        for (size_t k = 0; k < NAMES; k++) {
+            m->names[k] = (struct label){ STR("n"), str_of(&"abcdef"[k], 1) };
+            if (rng_below(rng, 2))
+                continue;
+            s->series[s->n] = (struct source_series){ .base = { &series_ops, { &m->names[k], 1 } }, .of = s };
+            for (size_t t = 0; t < INSTANTS; t++)
+                s->series[s->n].kinds[t] = rng_below(rng, 3) ? NO_SAMPLE : (uint8_t)(1 + rng_below(rng, 2));
+            s->n++;
+        }
+    }
+    return merge_querier(a, m->how, m->n, 0, INSTANTS);
+}
+
+/* Of source i, if it gives that one before it fails; `listed`: in a list, which it gives whole or not at all. */
+static const struct source_series *model_series(const struct model *m, size_t i, size_t name, bool listed)
+{
+    for (size_t k = 0; k < m->v[i].n && (listed ? 0 : k) < m->v[i].fails_at; k++)
+        if (m->v[i].series[k].base.labels.v == &m->names[name])
+            return &m->v[i].series[k];
+    return NULL;
+}
+
+static bool model_has(const struct model *m, size_t name, bool listed)
+{
+    for (size_t i = 0; i < m->n; i++)
+        if (model_series(m, i, name, listed))
+            return true;
+    return false;
+}
+
+static bool model_fails(const struct model *m, bool listed)
+{
+    for (size_t i = 0; i < m->n; i++)
+        if (!m->how[i].optional && m->v[i].fails_at <= (listed ? 0 : m->v[i].n))
+            return true;
+    return false;
+}
+
+static bool note_chunk(void *arg, const struct encoded_chunk *c, struct err *err)
+{
+    (void)err;
+    buf_printf(arg, "%d@%d ", c->bytes.p[0], (int)c->mint);
+    return true;
+}
+
+static void check_chunks(const struct model *m, size_t name, struct series *s)
+{
+    struct buf want = { 0 }, got = { 0 };
+    struct err err = { 0 };
+    for (int t = 0; t < INSTANTS; t++)
+        for (size_t i = 0; i < m->n; i++)
+            if (model_series(m, i, name, false) && model_series(m, i, name, false)->kinds[t])
+                buf_printf(&want, "%zu@%d ", i, t);
+    assert_true(series_chunks(s, 0, INSTANTS - 1, note_chunk, &got, &err));
+    assert_string_equal(buf_view(&got).p, buf_view(&want).p);
+    buf_deinit(&want);
+    buf_deinit(&got);
+}
+
+static void check_samples(const struct model *m, size_t name, struct series *s)
+{
+    uint8_t kinds[INSTANTS] = { 0 };
+    size_t from[INSTANTS] = { 0 }, n = 1, hn = 1;
+    struct columns c = { 0 };
+    struct err err = { 0 };
+    for (size_t i = 0; i < m->n; i++) {
+        const struct source_series *own = model_series(m, i, name, false);
+        for (int64_t t = 0; own && t < INSTANTS; t++) {
+            bool is_free = own->kinds[t] && !kinds[t];
+            for (int64_t u = 0; u < INSTANTS; u++)
+                is_free = is_free && !(kinds[u] && from[u] < i && llabs(u - t) < m->how[i].apart_ms);
+            if (is_free)
+                kinds[t] = own->kinds[t], from[t] = i;
+        }
+    }
+    push_any(&c, 3, false, -1); /* what the reader has already has no say */
+    push_any(&c, 5, true, -1);
+    assert_true(series_read(s, 0, INSTANTS - 1, &c, &err));
+    for (int64_t t = 0; t < INSTANTS; t++) {
+        assert_true(kinds[t] != A_FLOAT || (n < c.n && c.t[n] == t && c.v[n++] == (double)from[t]));
+        assert_true(kinds[t] != A_HISTOGRAM || (hn < c.hn && c.ht[hn] == t && c.h[hn++]->count == (double)from[t]));
+    }
+    assert_true(n == c.n && hn == c.hn && c.v[0] == -1 && c.h[0]->count == -1);
+    columns_deinit(&c);
+}
+
+static void check_series(const struct model *m, struct querier *q)
+{
+    struct series_set *set;
+    struct series *s = NULL;
+    struct err err = { 0 }, again = { 0 };
+    bool ok = querier_select(q, &(struct matchers){ 0 }, &(struct select_hints){ .step_ms = 5, .unsorted = true }, &set,
+                             &err);
+    for (size_t name = 0; ok && name < NAMES; name++)
+        if (model_has(m, name, false) && (ok = series_set_next(set, &s, &err))) {
+            assert_true(s && s->labels.v == &m->names[name]);
+            check_samples(m, name, s);
+            check_chunks(m, name, s);
+        }
+    ok = ok && series_set_next(set, &s, &err);
+    assert_true(!s && ok == !model_fails(m, false) && ok == (err.code == ERR_NONE));
+    assert_true(series_set_next(set, &s, &again) == ok && again.code == err.code);
+    size_t warnings = m->n > 1;
+    for (size_t i = 0; i < m->n; i++)
+        warnings += m->v[i].fails_at <= m->v[i].n;
+    assert_true(!ok || querier_warnings(q).n == warnings);
+}
+
+static void check_lists(const struct model *m, struct querier *q, size_t limit)
+{
+    struct strs names, values;
+    struct exemplar_series *with;
+    struct err errs[3] = { 0 };
+    size_t n = 0, count;
+    const bool ok = !model_fails(m, true);
+    assert_int_equal(querier_label_names(q, NULL, limit, &names, &errs[0]), ok);
+    assert_int_equal(querier_label_values(q, STR("n"), NULL, limit, &values, &errs[1]), ok);
+    assert_int_equal(querier_exemplars(q, NULL, 0, &with, &count, &errs[2]), ok);
+    for (size_t i = 0; i < ARRAY_LEN(errs); i++)
+        assert_int_equal(errs[i].code, ok ? ERR_NONE : ERR_IO);
+    for (size_t name = 0; ok && name < NAMES; name++) {
+        size_t k = 0;
+        if (!model_has(m, name, true))
+            continue;
+        if (limit == 0 || n < limit)
+            assert_true(str_eq(names.v[n], m->names[name].value) && str_eq(values.v[n], m->names[name].value));
+        for (int64_t t = 0; t < INSTANTS; t++) {
+            bool there = false;
+            for (size_t i = 0; i < m->n; i++)
+                there = there || (model_series(m, i, name, true) && model_series(m, i, name, true)->kinds[t]);
+            assert_true(!there || with[n].v[k++].t == t);
+        }
+        assert_true(with[n].labels.v == &m->names[name] && with[n++].n == k);
+    }
+    assert_true(!ok || (count == n && names.n == (limit && limit < n ? limit : n) && values.n == names.n));
+}
+
+static void any_sources_give_together_what_the_model_says(void **state)
+{
+    struct fixture *f = *state;
+    struct series_metadata about;
+    struct model m;
+    struct rng rng;
+    rng_seed(&rng, 7);
+    for (int round = 0; round < 500; round++, arena_reset(&f->arena)) {
+        struct querier *q = model_init(&m, &rng, &f->arena);
+        check_series(&m, q);
+        check_lists(&m, q, rng_below(&rng, NAMES));
+        assert_true(querier_metadata(q, (struct labels){ 0 }, &about) ? about.type == 2 : m.n <= 2);
+        querier_close(q);
+        for (size_t i = 0; i < m.n; i++)
+            assert_true(m.v[i].closed);
+    }
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -293,6 +587,7 @@ int main(void)
         T(optional_source_that_fails_becomes_a_warning),
         T(needed_source_that_fails_fails_the_select),
         T(memory_store_refuses_as_the_tsdb_does),
+        T(any_sources_give_together_what_the_model_says),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
