@@ -163,8 +163,10 @@ static void sum_up(struct summary *s)
     uint8_t *seen = arena_alloc_array(s->l.arena, v->alerts_count, sizeof *seen);
     struct map64 known = { 0 };
     listing_prepare(&s->l);
-    for (size_t i = 0; i < v->groups_count; i++) {
-        const struct dispatch_group_row *row = &v->groups[i];
+    for (size_t i = 0; i < 2 * v->groups_count; i++) { /* by labels an alert is taken once, so muted groups come last */
+        const struct dispatch_group_row *row = &v->groups[i % v->groups_count];
+        if ((s->custom && row->muted_by_count > 0) != (i >= v->groups_count))
+            continue;
         for (size_t k = 0; s->l.route_passes[row->route->index] && k < row->alerts_count; k++) {
             uint32_t at = row->alerts[k];
             if ((s->custom && seen[at]) || !concerns(s, &v->alerts[at]))

@@ -1,13 +1,15 @@
-/* Protobuf messages as a test writes them down: fields by number, with nothing between number and value.
+/* Protobuf messages as text, by field numbers, so that a scenario shows what is on the wire.
  *
- *     1{1'id' 3{1=17} 4#4602678819172646912 5%7 !ff}
- *
- * N{...} a message, N'text', N=varint, N#fixed64, N%fixed32; !xx is one raw byte in hex; {...} a message behind its length. */
+ *     1:7 1:-7  varint     1:z-7  zigzag     1:#7  fixed64     1:7.0 1:NaN 1:stale  double
+ *     1:"a\xff"  bytes     1{...}  message     1[7 z-7 7.0]  packed     x0a05  bytes as they are     3*1{}  so many times */
 #ifndef TOCSIN_TESTS_LIB_PB_TEXT_H
 #define TOCSIN_TESTS_LIB_PB_TEXT_H
 
-#include "base/arena.h"
+#include "base/str.h"
 
-struct str pb_text(struct arena *a, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Both in the scenario's arena. A text cannot know the types: it has numbers without zigzag, eight bytes as a double, and bytes as a
+ * message where they are one and are no text. */
+struct str pb_of_text(struct str text);
+const char *pb_as_text(struct str message);
 
 #endif

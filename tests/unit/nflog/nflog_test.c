@@ -4,7 +4,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "lib/pb_text.h"
+#include "lib/pb_literal.h"
 #include "nflog/claim_message.h"
 #include "nflog/nflog.h"
 #include "wire/pb.h"
@@ -313,12 +313,12 @@ static void an_entry_is_written_as_upstream_writes_it(void **state)
                                      .data_count = 3 },
               5000, &w.bytes);
     expect_bytes(&w.bytes,
-                 pb_text(&w.arena,
+                 pb_literal(&w.arena,
                          "{1{1'g' 2{1'r' 2'w' 3=2} 5{1=10} 6{!7f !80 !01} 7{!01} 8{1's' 2{1'x'}} 8{1'i' 2{2=3}} "
                          "8{1'd' 2{3#4611686018427387904}}} 2{1=20}}"));
     nflog_log(w.l, now, &(struct nflog_entry){ 0 }, 0, &w.bytes);
     nflog_log(w.l, now, &(struct nflog_entry){ 0 }, INT64_MAX, &w.bytes);
-    expect_bytes(&w.bytes, pb_text(&w.arena, "{1{2{} 5{1=10}} 2{1=110}} {1{2{} 5{1=10 2=1}} 2{1=110 2=1}}"));
+    expect_bytes(&w.bytes, pb_literal(&w.arena, "{1{2{} 5{1=10}} 2{1=110}} {1{2{} 5{1=10 2=1}} 2{1=110 2=1}}"));
     end(&w);
 }
 
@@ -330,7 +330,7 @@ static void an_entry_is_read_in_every_form_that_protobuf_allows(void **state)
     begin(&w);
     assert_true(nflog_load(
         w.l,
-        pb_text(&w.arena,
+        pb_literal(&w.arena,
                 "{2{1=99} 1{1'first' 2{} 5{1=5}} 1=1 2=1 1{1'g' 1=1 2=1 2{1'r' 1=1 2'w' 2=1 3=2 3'x'} 5=1 6=1 7{!05} "
                 "6{!02 !03} 7=6 "
                 "8=1 8{1'a' 1=1 2=1 2{1'x'}} 8{1'b' 2{1=1 2'x' 3=1}} 8{1'a' 2{1'\xff' 2=7}} 8{1'c' 2{3#0}}}}"),
@@ -354,25 +354,25 @@ static void damage_anywhere_refuses_the_entry(void **state)
     struct world w;
     begin(&w);
     for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
-        if (w.row.check(pb_text(&w.arena, "{1{2{}}} {1{2{} %s}}", damaged[i]), &w.err))
+        if (w.row.check(pb_literal(&w.arena, "{1{2{}}} {1{2{} %s}}", damaged[i]), &w.err))
             fail_msg("taken: %s", damaged[i]);
         assert_string_equal(w.err.text, "notification log entry: damaged message");
     }
-    assert_false(w.row.check(pb_text(&w.arena, "{1{2{}} 1{1'g'}}"), &w.err));
+    assert_false(w.row.check(pb_literal(&w.arena, "{1{2{}} 1{1'g'}}"), &w.err));
     assert_string_equal(w.err.text, "notification log entry without receiver");
-    assert_false(w.row.check(pb_text(&w.arena, "{}"), &w.err));
+    assert_false(w.row.check(pb_literal(&w.arena, "{}"), &w.err));
     assert_string_equal(w.err.text, "notification log entry without entry");
     for (size_t n = 1; n <= NFLOG_DATA_MAX + 1; n++) {
         buf_c(&w.bytes, "8{}");
         if (n >= NFLOG_DATA_MAX)
-            assert_int_equal(w.row.check(pb_text(&w.arena, "{1{2{} %s}}", w.bytes.p), &w.err), n == NFLOG_DATA_MAX);
+            assert_int_equal(w.row.check(pb_literal(&w.arena, "{1{2{} %s}}", w.bytes.p), &w.err), n == NFLOG_DATA_MAX);
     }
-    struct str largest = pb_text(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 9, "");
+    struct str largest = pb_literal(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 9, "");
     assert_true(nflog_load(w.l, largest, &w.err));
     buf_reset(&w.bytes);
     replica_encode_all(&w.row, &w.bytes);
     expect_bytes(&w.bytes, largest);
-    assert_false(w.row.check(pb_text(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 8, ""), &w.err));
+    assert_false(w.row.check(pb_literal(&w.arena, "{1{2{}} 3'%*s'}", NFLOG_RECORD_BYTES_MAX - 8, ""), &w.err));
     assert_string_equal(w.err.text, "notification log entry too large: 4194305 bytes");
     end(&w);
 }
@@ -398,7 +398,7 @@ static void a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobod
         struct world w;
         begin(&w);
         nflog_on_merge(w.l, note_bytes, &w.bytes);
-        struct str record = pb_text(&w.arena, "{1{2{} 5{1=%lld}} 2{1=%lld} 3'%*s'}", cases[i].written_s,
+        struct str record = pb_literal(&w.arena, "{1{2{} 5{1=%lld}} 2{1=%lld} 3'%*s'}", cases[i].written_s,
                                     cases[i].expires_s, cases[i].bytes == 701 ? 684 : 683, "");
         assert_int_equal(record.n, cases[i].bytes);
         assert_int_equal(w.row.merge(w.l, (struct wire_time){ 20, 0 }, record, 1, note_bytes, &w.bytes), record.n);
@@ -415,20 +415,20 @@ static void entries_keep_their_places_and_walks_their_slices(void **state)
     (void)state;
     struct world w;
     begin(&w);
-    struct str first = pb_text(&w.arena, "{1{1'a' 2{}} 2{1=9}} {1{1'b' 2{}} 2{1=5}} {1{1'c' 2{}} 2{1=9}}");
+    struct str first = pb_literal(&w.arena, "{1{1'a' 2{}} 2{1=9}} {1{1'b' 2{}} 2{1=5}} {1{1'c' 2{}} 2{1=9}}");
     assert_int_equal(w.row.merge(w.l, (struct wire_time){ 0, 0 }, first, 2, NULL, NULL), first.n / 3 * 2);
     assert_true(nflog_load(w.l, first, &w.err));
     size_t at = 0;
     assert_true(nflog_gc(w.l, (struct wire_time){ 5, 0 }, &at, 1));
     assert_int_equal(nflog_count(w.l), 3);
     assert_false(nflog_gc(w.l, (struct wire_time){ 5, 0 }, &at, 2));
-    assert_true(nflog_load(w.l, pb_text(&w.arena, "{1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}}"), &w.err));
+    assert_true(nflog_load(w.l, pb_literal(&w.arena, "{1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}}"), &w.err));
     uint64_t cursor = 0;
     buf_c(&w.bytes, "x");
     assert_true(w.row.encode(w.l, &cursor, 2 * (first.n / 3), &w.bytes));
     assert_int_equal(cursor, 2);
     assert_false(w.row.encode(w.l, &cursor, 1, &w.bytes));
-    expect_bytes(&w.bytes, pb_text(&w.arena, "!78 {1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}} {1{1'c' 2{}} 2{1=9}}"));
+    expect_bytes(&w.bytes, pb_literal(&w.arena, "!78 {1{1'a' 2{} 5{1=1}}} {1{1'd' 2{}} 2{1=9}} {1{1'c' 2{}} 2{1=9}}"));
     end(&w);
 }
 

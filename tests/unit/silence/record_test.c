@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "lib/pb_text.h"
+#include "lib/pb_literal.h"
 #include "silence/silence.h"
 
 #define TIMES "3{1=10} 4{1=500} 5{1=10} "
@@ -36,7 +36,7 @@ static void end(struct world *w)
 /* The silence "i" with these further fields, and these beside it. */
 static const struct silence *take(struct world *w, const char *fields, const char *beside)
 {
-    assert_true(silence_store_load(w->st, pb_text(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL,
+    assert_true(silence_store_load(w->st, pb_literal(&w->arena, "{1{1'i' " TIMES "%s} 2{1=600} %s}", fields, beside), NULL,
                                    NULL, &w->err));
     return silence_store_get(w->st, STR("i"));
 }
@@ -75,7 +75,7 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
                              "11{1{1=1 2'c' 3'y'} 1{1=3 2'd' 3'z'}}} 2{1=600 2=7}%c",
                              comment ? "9'" : "", comment, "", comment ? "'" : "", 0)
                     .p;
-            const int64_t size = (int64_t)pb_text(&w.arena, "1{1'%36s' %s", "", rest).n;
+            const int64_t size = (int64_t)pb_literal(&w.arena, "1{1'%36s' %s", "", rest).n;
             silence_store_free(w.st);
             w.st =
                 silence_store_new(&(struct silence_options){ .retention_ms = 100000, .size_bytes_max = size - less });
@@ -86,7 +86,7 @@ static void a_silence_is_written_as_upstream_writes_it_and_limited_without_the_c
                              arena_printf(&w.arena, "silence exceeded maximum size: %d bytes (limit: %d bytes)",
                                           (int)size, (int)size - 1));
             else
-                expect_bytes(c.v[0].silence->record, pb_text(&w.arena, "1{1'%.36s' 2" A "2{1=2 2'b'} %s", id, rest));
+                expect_bytes(c.v[0].silence->record, pb_literal(&w.arena, "1{1'%.36s' 2" A "2{1=2 2'b'} %s", id, rest));
             silence_changes_deinit(&c);
             end(&w);
         }
@@ -138,8 +138,8 @@ static void a_record_is_rewritten_only_for_the_copy_of_its_first_set_and_old_com
         struct world w;
         begin(&w, 0);
         const struct silence *s = take(&w, cases[i][0], "3=4");
-        expect_bytes(s->record, cases[i][1] ? pb_text(&w.arena, "1{%s} 2{1=600} 3=4", cases[i][1])
-                                            : pb_text(&w.arena, "1{1'i' " TIMES "%s} 2{1=600} 3=4", cases[i][0]));
+        expect_bytes(s->record, cases[i][1] ? pb_literal(&w.arena, "1{%s} 2{1=600} 3=4", cases[i][1])
+                                            : pb_literal(&w.arena, "1{1'i' " TIMES "%s} 2{1=600} 3=4", cases[i][0]));
         end(&w);
     }
 }
@@ -153,7 +153,7 @@ static void an_end_keeps_all_that_the_record_had(void **state)
     take(&w, "2" A "8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} " UNKNOWN, "3=4");
     assert_true(silence_store_expire(w.st, (struct wire_time){ 20, 0 }, STR("i"), &c, &w.err));
     expect_bytes(c.v[0].silence->record,
-                 pb_text(&w.arena,
+                 pb_literal(&w.arena,
                          "1{1'i' 2" A "3{1=10} 4{1=20} 5{1=20} 8'me' 9'why' 10{1'k' 2'v'} 11{1" A "} %s} 2{1=120} 3=4",
                          UNKNOWN));
     assert_int_equal(c.v[0].expires_at.s, 120);
@@ -196,13 +196,13 @@ static void damage_anywhere_refuses_the_record(void **state)
     struct world w;
     begin(&w, 0);
     for (size_t i = 0; i < ARRAY_LEN(damaged); i++) {
-        if (w.row.check(pb_text(&w.arena, "{1{}} {%s}", damaged[i]), &w.err))
+        if (w.row.check(pb_literal(&w.arena, "{1{}} {%s}", damaged[i]), &w.err))
             fail_msg("taken: %s", damaged[i]);
         assert_string_equal(w.err.text, "silence: damaged message");
     }
-    assert_false(w.row.check(pb_text(&w.arena, "{1=1 2{}}"), &w.err));
+    assert_false(w.row.check(pb_literal(&w.arena, "{1=1 2{}}"), &w.err));
     assert_string_equal(w.err.text, "record without silence");
-    assert_true(w.row.check(pb_text(&w.arena, "{1{2{4'\xff'} 11{2'\xff'} 99'\xff'} 2=1}"), &w.err));
+    assert_true(w.row.check(pb_literal(&w.arena, "{1{2{4'\xff'} 11{2'\xff'} 99'\xff'} 2=1}"), &w.err));
     end(&w);
 }
 
@@ -225,13 +225,13 @@ static void bounds_of_a_record_hold_to_the_last(void **state)
             buf_c(&text, cases[i].each);
             if (n >= cases[i].most)
                 assert_int_equal(
-                    w.row.check(pb_text(&w.arena, "{1{%s%s%s}}", cases[i].before, text.p, cases[i].after), &w.err),
+                    w.row.check(pb_literal(&w.arena, "{1{%s%s%s}}", cases[i].before, text.p, cases[i].after), &w.err),
                     n == cases[i].most);
         }
         assert_string_equal(w.err.text, "silence: too many matchers or annotations");
     }
-    assert_true(w.row.check(pb_text(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 7, ""), &w.err));
-    assert_false(w.row.check(pb_text(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 6, ""), &w.err));
+    assert_true(w.row.check(pb_literal(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 7, ""), &w.err));
+    assert_false(w.row.check(pb_literal(&w.arena, "{1{} 3'%*s'}", SILENCE_RECORD_BYTES_MAX - 6, ""), &w.err));
     assert_string_equal(w.err.text, "silence too large: 4194305 bytes");
     buf_deinit(&text);
     end(&w);
@@ -269,7 +269,7 @@ static void a_peers_record_is_taken_if_it_can_be_named_changed_and_has_not_run_o
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
         begin(&w, 0);
-        struct str bytes = pb_text(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}",
+        struct str bytes = pb_literal(&w.arena, "{1{1'%*s' 2" A "5{1=%lld}} 2{1=%lld}} {1{1'.' 2" A "} 2{1=99}}",
                                    cases[i].id_bytes, "", cases[i].updated_s, cases[i].expires_s);
         w.row.merge(w.st, (struct wire_time){ 20, 0 }, bytes, 10, NULL, NULL);
         assert_int_equal(silence_store_count(w.st), cases[i].merged);
@@ -287,17 +287,17 @@ static void merges_are_counted_and_cut_by_the_weight_of_records(void **state)
     begin(&w, 0);
     const struct silence_stats *stats = silence_store_stats(w.st);
     for (int bytes = 700; bytes <= 701; bytes++) {
-        struct str record = pb_text(&w.arena, "{1{1'%d' 2" A "9'%*s'} 2{1=99}}", bytes, bytes - 25, "");
+        struct str record = pb_literal(&w.arena, "{1{1'%d' 2" A "9'%*s'} 2{1=99}}", bytes, bytes - 25, "");
         assert_int_equal(record.n, bytes);
         w.row.merge(w.st, now, record, 1, NULL, NULL);
         assert_int_equal(counter_get(&stats->propagated), 1);
     }
     for (int bytes = 511; bytes <= 512; bytes++) { /* from there on it counts twice */
         struct str three =
-            pb_text(&w.arena, "{1{9'%*s'}} {1{9'%*s'}} {1{9'%*s'}}", bytes - 6, "", bytes - 6, "", bytes - 6, "");
+            pb_literal(&w.arena, "{1{9'%*s'}} {1{9'%*s'}} {1{9'%*s'}}", bytes - 6, "", bytes - 6, "", bytes - 6, "");
         assert_int_equal(w.row.merge(w.st, now, three, 2, NULL, NULL), (bytes == 511 ? 2 : 1) * (bytes + 2));
     }
-    struct str bad = pb_text(&w.arena, "{1{1'a' 2{1=9}} 2{1=99}} {1{1'b' 2{1=9}} 2{1=99}}");
+    struct str bad = pb_literal(&w.arena, "{1{1'a' 2{1=9}} 2{1=99}} {1{1'b' 2{1=9}} 2{1=99}}");
     assert_int_equal(w.row.merge(w.st, now, bad, 100, NULL, NULL), bad.n / 2);
     assert_true(counter_get(&stats->compile_errors_index) == 1 && counter_get(&stats->compile_errors_load) == 0);
     silence_store_collect(w.st, now);

@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "lib/alloc_count.h"
-#include "lib/pb_text.h"
+#include "lib/pb_literal.h"
 #include "silence/silence.h"
 
 #include <stdio.h>
@@ -347,7 +347,7 @@ static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_
         if (i % 2)
             steps_of(&w, 10);
         assert_int_equal(muted(&w, i % 2 ? 20 : 5, s), !(i % 2));
-        struct str record = pb_text(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 2]);
+        struct str record = pb_literal(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 2]);
         silence_store_replica(w.silences).merge(w.silences, at(30), record, 1, NULL, NULL);
         assert_int_equal(muted(&w, 30, s), 1);
         steps_of(&w, 10);
