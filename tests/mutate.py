@@ -19,9 +19,7 @@ import sys
 
 import cover
 import run
-
-sys.path.append(os.path.join(run.ROOT, "tools"))
-import tidy  # noqa: E402
+from cover import tidy
 
 COPY = os.path.join(run.ROOT, "build", "mutate")
 BUILD = os.path.join(COPY, "build", "dev")
@@ -79,7 +77,7 @@ def copy_tree():
         os.makedirs(os.path.dirname(os.path.join(COPY, path)), exist_ok=True)
         shutil.copy(os.path.join(run.ROOT, path), os.path.join(COPY, path))
     subprocess.run(["cmake", "--preset", "dev", "-DTOCSIN_UI=OFF", "-DCMAKE_SUPPRESS_REGENERATION=ON",
-                    "-DCMAKE_EXE_LINKER_FLAGS=-fuse-ld=gold", "-DCMAKE_RANLIB=/bin/true"], cwd=COPY, check=True, stdout=subprocess.DEVNULL)
+                    "-DCMAKE_RANLIB=/bin/true"], cwd=COPY, check=True, stdout=subprocess.DEVNULL)
 
 
 def builds(target):
