@@ -111,7 +111,7 @@ void rule_report(const struct rule_eval *e, const char *what, const struct err *
                              .stats = stats, .begun = e->begun };
     if (e->rule) {
         r.rule = e->rule->spec.name;
-        r.query = e->rule->query;
+        r.query = what ? e->rule->query : e->asked;
         r.index = (size_t)(e->rule - g->rules);
     }
     if (e->world->report)
@@ -145,8 +145,9 @@ bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_
     run.start_ms = run.end_ms = at_ms;
     run.step_ms = 0;
     run.is_range = false;
+    e->asked = promql_text(expr);
     if (w->query_begins)
-        e->begun = w->query_begins(w->arg, promql_text(expr));
+        e->begun = w->query_begins(w->arg, e->asked);
     if (w->ask) {
         const struct rule_question q = { promql_text(expr), at_ms, e->group->spec.partial };
         bool answered = w->ask(w->ask_arg, &e->arena, &q, out, &cause);

@@ -151,6 +151,7 @@ static bool look_here(struct rule_eval *e, rule_time down, struct look_back *out
     if (w->query_begins)
         e->begun = w->query_begins(w->arg, e->rule->query);
     bool ok = promql_run(e->rule->expr, &run, &out->result, err);
+    e->asked = e->rule->query;
     rule_report(e, NULL, ok ? NULL : err, ok ? &out->result->stats : NULL);
     if (!ok)
         return false;

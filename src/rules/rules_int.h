@@ -111,6 +111,7 @@ struct rule_eval {
     size_t labels_capacity;
     size_t samples;
     size_t begun; /* the query that runs */
+    struct str asked; /* its text: the rule's, or a template's */
     uint64_t own_steps; /* left to the rendering that runs */
     bool refused; /* the store did not take all; the rule is not well, but has been evaluated */
     bool failed;

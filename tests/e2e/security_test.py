@@ -416,12 +416,12 @@ def endless_templates_hold_up_neither_changes_nor_the_stop():
     log = scratch() + "/queries"
     server = with_a_store("--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n")
 
-    def post(name, text="", mark=1):
-        rules = [{"alert": name, "expr": f"vector({mark})", "labels": {"a": text}}]
+    def post(name, text=""):
+        rules = [{"alert": name, "expr": "vector(1)", "labels": {"a": text}}]
         assert call(server.port, "POST", "/config/v1/rules/n", {"name": "g", "interval": "1s", "rules": rules})[0] == 202
 
     def post_endless(mark):
-        post("Endless", '{{ range 10000000 }}{{ $_ := query "count_over_time(vector(1)[7d:1s])" }}{{ end }}', mark)
+        post("Endless", '{{ range 10000000 }}{{ $_ := query "count_over_time(vector(%d)[7d:1s])" }}{{ end }}' % mark)
         wait_for("it is at work", lambda: f"vector({mark})" in text_of(log))
     post_endless(7)
     post("Next")
