@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Which lines of src/ the tests run, by gcov: a table by folder, and the files with most lines left. Fails under 85 %.
+"""Which lines of src/ the tests run, by gcov: a table by folder, and the files with most lines left. Fails under 85 %,
+and where tests/covered.txt names a test that does not reach its source.
 
 Each program counts into a folder of its own, and what it reached is kept until it is built again: runs of some tests add
 up, and mutate.py can ask who reaches a line. The figure is a lower bound for `./dev test`: simulations run few seeds, and a
@@ -22,6 +23,9 @@ import threading
 
 import run
 from fuzz import corpus
+
+sys.path.append(os.path.join(run.ROOT, "tools"))
+import tidy  # noqa: E402
 
 BUILD = os.path.join(run.ROOT, "build", "cover")
 PERCENT_MIN, FILES_NAMED = 85, 20
@@ -129,6 +133,12 @@ def countable():
     return lines_of(glob.glob(BUILD + "/CMakeFiles/*/src/**/*.gcno", recursive=True))
 
 
+def name_of(test):
+    """tests/unit/x/y/z_test.c is unit_x_z_test, tests/sim/z.c is sim_z."""
+    parts = os.path.splitext(test)[0].split("/")[1:]
+    return "_".join([*parts[:-1][:2], parts[-1]])
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("-v", action="store_true", help="print each line that no test runs")
@@ -153,6 +163,10 @@ def main():
         row(f"src/{folder}/")
     percent = row("src/")
     print(f"from {len(results)} programs; failed here: {' '.join(n for n, r in results.items() if not r['ok']) or 'none'}")
+    untrue = [f"{test} runs no line of {path}" for path, test in tidy.covered().items()
+              if lines.get(path) and name_of(test) in results and not results[name_of(test)]["lines"].get(path)]
+    if untrue:
+        sys.exit("tests/covered.txt: " + "; ".join(untrue))
     sys.exit(0 if percent >= PERCENT_MIN else f"under {PERCENT_MIN} %")
 
 

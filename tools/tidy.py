@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """The house checks itself. Fails on: an include that points up or sideways (tools/floors.txt), io/ included by anything
-but *_io.c, ctl/ and the floors from process/ up, tsdb/ by who opens no store, a private header (_int.h) used outside its folder, a banned call, an undocumented public
-header, an owed note (TODO), a comment that cites a document or a source that is not here. Lists, without failing: long functions and files, sources without a unit test.
+but *_io.c, ctl/ and the floors from process/ up, tsdb/ by who opens no store, a private header (_int.h) used outside its folder,
+a banned call, an undocumented public header, an owed note (TODO), a comment that cites a document or a source that is not here,
+a source that has neither a unit test of its name nor a line in tests/covered.txt. Lists, without failing: long functions and files.
 """
 import os
 import re
@@ -39,15 +40,34 @@ def strip(text):
     return re.sub(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', blank, text, flags=re.S)
 
 
+def covered():
+    """{source: test} of tests/covered.txt."""
+    with open(os.path.join(ROOT, "tests", "covered.txt"), encoding="utf-8") as f:
+        rows = [line.split() for line in f if line.strip() and not line.startswith("#")]
+    return {f"src/{folder}{name}.c": f"tests/{test}" for folder, test, *names in rows for name in names}
+
+
+def untested():
+    """What is wrong between sources, their mirrors in tests/unit and tests/covered.txt."""
+    def subject(path):
+        parts = path.removeprefix("tests/unit/").removeprefix("src/").split("/")
+        return parts[0], parts[-1].removesuffix(".c").removesuffix("_test").removesuffix("_io")
+
+    mirrors, listed, tests = {subject(path) for path in tracked("tests/unit/*_test.c")}, covered(), set(tracked("tests"))
+    alone = {path for path in tracked("src/*.c") if subject(path) not in mirrors}
+    return [*(f"{path}: no unit test has its name, and tests/covered.txt names none that covers it" for path in sorted(alone - listed.keys())),
+            *(f"tests/covered.txt: {path} is gone, or has a test of its name" for path in sorted(listed.keys() - alone)),
+            *(f"tests/covered.txt: {test} is not in this repository" for test in sorted(set(listed.values()) - tests))]
+
+
 def main():
     floors = {}
     for line in open(os.path.join(ROOT, "tools", "floors.txt"), encoding="utf-8"):
         if line.strip() and not line.startswith("#"):
             number, name = line.split()
             floors[name] = int(number)
-    errors, notes = [], []
+    errors, notes = untested(), []
     checks = 0
-    tests = set(tracked("tests"))
     endings = {"/".join(path.split("/")[i:]) for path in tracked() for i in range(path.count("/") + 1)}
     for path in tracked("src"):
         parts = path.split("/")
@@ -109,9 +129,6 @@ def main():
                 if length > FUNCTION_LONG:
                     number = code.count("\n", 0, match.start()) + 1
                     notes.append(f"{path}:{number}: a function of {length} lines")
-            name = parts[-1][:-2]
-            if not any(name in t for t in tests):
-                notes.append(f"{path}: no test is named after it")
     if "-v" in sys.argv:
         for note in notes:
             print("note: " + note)

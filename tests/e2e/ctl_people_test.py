@@ -9,7 +9,7 @@ import struct
 import subprocess
 import termios
 
-from harness import TOCSINCTL, Server, alert, free_port, get_json, main, post_alerts, run, scratch, silence, wait_for
+from harness import TOCSINCTL, Process, Server, alert, call, free_port, get_json, main, post_alerts, run, scratch, silence, wait_for
 
 CONFIG = "route: {receiver: all, group_wait: 1h}\nreceivers: [{name: all}]\n"
 
@@ -169,9 +169,19 @@ def long_work_shows_how_far_it_is():
         assert run([TOCSINCTL, *argv])[::2] == (0, "")
 
 
+def a_listener_shows_the_notifications_that_it_is_sent():
+    port = free_port()
+    listener = Process([TOCSINCTL, "listen", f"127.0.0.1:{port}", "--count=1"])
+    wait_for("the listener", lambda: call(port, "GET", "/")[0] == 405, 60)
+    s = Server(f"route: {{receiver: me, group_wait: 0s}}\nreceivers: [{{name: me, webhook_configs: [{{url: 'http://127.0.0.1:{port}/'}}]}}]\n")
+    post_alerts(s.port, alert("Down", {}, {"summary": "it is down"}))
+    assert listener.p.wait(60) == 0
+    assert re.search(r"NOTIFICATION  firing .* to me.*\n +firing .*Down.*  it is down\n", listener.output()), listener.output()
+
+
 if __name__ == "__main__":
     main([a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others, a_silence_says_when_it_mutes_nothing,
           a_silence_by_fingerprint_mutes_that_alert_alone, an_acknowledgement_ends_with_the_alert,
           replicas_are_one_view_and_their_differences_are_named, pods_that_differ_at_the_end_of_long_names_are_told_apart,
           an_alert_that_nobody_hears_of_says_so, a_replica_that_never_met_its_peer_says_so, a_label_cannot_command_the_terminal,
-          a_backup_to_a_full_disk_fails, long_work_shows_how_far_it_is])
+          a_backup_to_a_full_disk_fails, long_work_shows_how_far_it_is, a_listener_shows_the_notifications_that_it_is_sent])

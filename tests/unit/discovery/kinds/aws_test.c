@@ -28,6 +28,25 @@ static void reply(struct hand *h, const char *url, const char *body, const char 
     fail_msg("nothing asked %s for %s", url, body);
 }
 
+static void ec2_lists_instances_that_have_an_address_page_by_page(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &ec2_kind, "{" KEYS "}");
+    hand_start(&h);
+    reply(&h, "https://ec2.r.amazonaws.com/", "DescribeAvailabilityZones",
+          "<r><availabilityZoneInfo><item><zoneName>ra</zoneName><zoneId>z1</zoneId></item></availabilityZoneInfo></r>");
+    reply(&h, "ec2", "DescribeInstances", "<r><nextToken>t</nextToken></r>");
+    reply(&h, "ec2", "NextToken=t",
+          "<r><reservationSet><item><ownerId>o</ownerId><instancesSet><item><instanceId>off</instanceId></item><item><instanceId>i</instanceId>"
+          "<privateIpAddress>10.0.0.1</privateIpAddress><placement><availabilityZone>ra</availabilityZone></placement>"
+          "<tagSet><item><key>a-b</key><value>c</value></item></tagSet></item></instancesSet></item></reservationSet></r>");
+    assert_string_equal(hand_targets(&h), "{__address__=\"10.0.0.1:80\", __meta_ec2_availability_zone=\"ra\", __meta_ec2_availability_zone_id=\"z1\", "
+                                          "__meta_ec2_instance_id=\"i\", __meta_ec2_owner_id=\"o\", __meta_ec2_private_ip=\"10.0.0.1\", "
+                                          "__meta_ec2_region=\"r\", __meta_ec2_tag_a_b=\"c\"}\n");
+    hand_end(&h);
+}
+
 static void lightsail_speaks_json(void **state)
 {
     struct hand h;
@@ -159,6 +178,7 @@ static void a_task_has_an_interface_or_is_where_its_host_is(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ec2_lists_instances_that_have_an_address_page_by_page),
         cmocka_unit_test(lightsail_speaks_json),
         cmocka_unit_test(kafka_is_asked_by_paths),
         cmocka_unit_test(databases_are_asked_for_in_forms_and_answer_in_xml),

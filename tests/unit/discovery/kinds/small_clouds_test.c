@@ -23,6 +23,38 @@ static void triton_names_its_machines(void **state)
     hand_end(&h);
 }
 
+static void ionos_has_the_last_interface_first(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &ionos_kind, "{datacenter_id: d}");
+    hand_start(&h);
+    hand_reply(&h, "/datacenters/d/servers?depth=3",
+               "{\"items\":[{\"id\":\"off\"},{\"id\":\"i\",\"entities\":{\"nics\":{\"items\":[{\"properties\":{\"ips\":[\"1.1.1.1\"]}},"
+               "{\"properties\":{\"name\":\"n\",\"ips\":[\"2.2.2.2\",\"3.3.3.3\"]}}]}}}]}");
+    assert_string_equal(hand_targets(&h), "{__address__=\"2.2.2.2:80\", __meta_ionos_server_id=\"i\", __meta_ionos_server_ip=\",2.2.2.2,3.3.3.3,1.1.1.1,\", "
+                                          "__meta_ionos_server_nic_ip_n=\",2.2.2.2,3.3.3.3,\", __meta_ionos_server_nic_ip_unnamed=\",1.1.1.1,\", "
+                                          "__meta_ionos_server_servers_id=\"d/servers\"}\n");
+    hand_end(&h);
+}
+
+static void kuma_is_asked_for_news_since_its_last_answer(void **state)
+{
+    struct hand h;
+    (void)state;
+    hand_begin(&h, &kuma_kind, "{server: 'http://k/', client_id: me}");
+    hand_start(&h);
+    hand_reply(&h, "http://k/v3/discovery:monitoringassignments?fetch-timeout=2m",
+               "{\"type_url\":\"type.googleapis.com/kuma.observability.v1.MonitoringAssignment\",\"version_info\":\"7\",\"nonce\":\"n\","
+               "\"resources\":[{\"mesh\":\"m\",\"targets\":[{\"name\":\"p\",\"address\":\"a:1\"}]}]}");
+    hand_wake(&h);
+    struct ask *a = hand_take(&h, "monitoringassignments");
+    assert_true(str_starts(a->body, STR("{\"version_info\":\"7\",\"node\":{\"id\":\"me\"}")) && str_ends(a->body, STR(",\"response_nonce\":\"n\"}")));
+    hand_answer(&h, a, 304, NULL, NULL, STR_EMPTY);
+    assert_string_equal(hand_targets(&h), "{__address__=\"a:1\", __meta_kuma_dataplane=\"p\", __meta_kuma_mesh=\"m\", instance=\"p\"}\n");
+    hand_end(&h);
+}
+
 static void outscale_is_asked_as_aws(void **state)
 {
     struct hand h;
@@ -126,6 +158,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(triton_names_its_machines),
+        cmocka_unit_test(ionos_has_the_last_interface_first),
+        cmocka_unit_test(kuma_is_asked_for_news_since_its_last_answer),
         cmocka_unit_test(outscale_is_asked_as_aws),
         cmocka_unit_test(ovhcloud_is_asked_by_its_own_clock),
         cmocka_unit_test(stackit_without_a_key_uses_the_http_block),
