@@ -831,6 +831,22 @@ static void what_was_proposed_is_written_also_to_a_dropped_segment(void **state)
     check_replay(*state, "2:x,");
 }
 
+static void a_dropped_segment_is_let_go_unsynced(void **state)
+{
+    struct memfs *m = *state;
+    struct buf seen = { 0 };
+    struct err err;
+    struct journal *j = open_journal(m, NULL, &seen, NULL);
+    append(j, 1, "in the snapshot");
+    flush_ok(j, false);
+    assert_true(journal_drop(j, journal_rotate(j), &err));
+    const uint64_t syncs = memfs_syncs(m);
+    assert_true(journal_sync(j, &err));
+    assert_int_equal(memfs_syncs(m), syncs);
+    journal_close(j);
+    buf_deinit(&seen);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -862,6 +878,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_segment_that_somebody_touched_is_left_for_a_new_one, setup, teardown),
         cmocka_unit_test_setup_teardown(failures_use_up_no_further_segments_and_keep_the_last_ticket, setup, teardown),
         cmocka_unit_test_setup_teardown(what_was_proposed_is_written_also_to_a_dropped_segment, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_dropped_segment_is_let_go_unsynced, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2024,6 +2024,23 @@ static void every_series_is_there_from_the_start_and_those_with_names_begin_anew
     }
 }
 
+static void a_step_takes_no_more_runs_than_its_budget(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 3);
+    flush(&w, put(&w, "A", HOUR_MS));
+    for (size_t i = 0; i < 3; i++)
+        answer(&w, i, SEND_RETRY, "no");
+    w.now = mono_add(w.now, 10000);
+    for (size_t i = 1; i <= 3; i++) {
+        notifier_step(w.nt, w.now, wall(&w), 1, &w.out);
+        take_effects(&w);
+        assert_int_equal(w.attempts_count, 3 + i);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2102,6 +2119,7 @@ int main(void)
         cmocka_unit_test(a_flush_that_is_abandoned_in_line_lets_the_others_go_on),
         cmocka_unit_test(an_abandoned_attempt_that_fails_is_not_made_again),
         cmocka_unit_test(every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
+        cmocka_unit_test(a_step_takes_no_more_runs_than_its_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
