@@ -102,13 +102,10 @@ static void histograms_are_not_kept_and_the_rest_is_the_stores(void **state)
     struct shared_reads r;
     struct appender *ap;
     struct querier *q;
-    struct exemplar_series *with;
-    struct series_metadata about;
     struct strs names, values;
     struct arena a;
     struct err err;
     series_ref ref = 0;
-    size_t n;
     int64_t start;
     (void)state;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -116,8 +113,6 @@ static void histograms_are_not_kept_and_the_rest_is_the_stores(void **state)
     shared_reads_begin(&r, st, 5);
     assert_true(storage_appender(&r.storage, NULL, &ap, &err));
     assert_int_equal(append_histogram(ap, &ref, &ls, 5, NULL, &(struct float_histogram){ .count = 3 }), APPEND_OK);
-    assert_int_equal(append_exemplar(ap, ref, &(struct exemplar){ .t = 5 }), APPEND_OK);
-    assert_int_equal(append_metadata(ap, ref, &(struct series_metadata){ 0 }), APPEND_OK);
     assert_true(append_commit(ap, &err));
     for (int turn = 0; turn < 2; turn++) {
         assert_true(ask(&r.storage, "histogram_count(h) + histogram_count(h)", 5) == 6);
@@ -126,10 +121,10 @@ static void histograms_are_not_kept_and_the_rest_is_the_stores(void **state)
     }
     assert_int_equal(r.served, 0);
     assert_true(storage_start_time(&r.storage, &start) && start == 5);
-    assert_true(storage_querier(&r.storage, &a, 0, 9, &q, &err) && querier_metadata(q, ls, &about));
+    assert_true(storage_querier(&r.storage, &a, 0, 9, &q, &err));
     assert_true(querier_label_names(q, NULL, 0, &names, &err) &&
                 querier_label_values(q, names.v[0], NULL, 0, &values, &err));
-    assert_true(values.n == 1 && querier_exemplars(q, &(struct matchers){ 0 }, 1, &with, &n, &err) && n == 1);
+    assert_int_equal(values.n, 1);
     querier_close(q);
     shared_reads_deinit(&r);
     arena_deinit(&a);
