@@ -171,10 +171,9 @@ void exchange_forget_node(struct gossip *g, const struct node *n)
 static void write_plain(struct gossip *g, struct stream *s, struct str plain)
 {
     struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
-    struct buf sealed = { 0 };
-    stream_seal(&g->seal, &g->scratch, &sealed, plain, s->role != STREAM_ACCEPTED);
+    stream_seal(&g->seal, &g->scratch, &g->sealed, plain, s->role != STREAM_ACCEPTED);
     e->stream = s->id;
-    e->bytes = arena_str_take(&g->out->bytes, &sealed);
+    e->bytes = effect_sealed(g);
 }
 
 /* ---- push/pull ---------------------------------------------------------------------------------------------------------- */

@@ -89,6 +89,7 @@ void gossip_free(struct gossip *g)
     buf_deinit(&g->message);
     buf_deinit(&g->packet);
     buf_deinit(&g->body);
+    buf_deinit(&g->sealed);
     gossip_keyring_free(g->seal.keyring);
     arena_deinit(&g->texts);
     mem_free(g);

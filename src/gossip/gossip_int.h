@@ -247,7 +247,7 @@ struct gossip {
 
     struct packet_scratch scratch;
     struct packet_parts parts;
-    struct buf message, packet, body; /* scratch */
+    struct buf message, packet, body, sealed; /* scratch */
 };
 
 static inline struct buf *new_message(struct gossip *g)
@@ -260,6 +260,7 @@ static inline struct buf *new_message(struct gossip *g)
 void out_begin(struct gossip *g, struct gossip_out *out); /* effects go there until g->out is NULL again */
 struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
 struct str effect_bytes(struct gossip *g, struct str s); /* a copy that lives as long as the effects */
+struct str effect_sealed(struct gossip *g);              /* the same of g->sealed, which is emptied */
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* members.c */

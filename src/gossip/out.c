@@ -3,6 +3,7 @@
 
 /* An out list that once carried a full state does not keep that much memory. */
 #define OUT_KEEP_BYTES (1u << 20)
+#define LOG_BYTES_MAX  511
 
 void gossip_out_reset(struct gossip_out *out)
 {
@@ -42,19 +43,23 @@ struct str effect_bytes(struct gossip *g, struct str s)
     return arena_str(&g->out->bytes, s);
 }
 
+struct str effect_sealed(struct gossip *g)
+{
+    if (g->sealed.n > OUT_KEEP_BYTES)
+        return arena_str_take(&g->out->bytes, &g->sealed);
+    struct str copy = effect_bytes(g, buf_view(&g->sealed));
+    buf_reset(&g->sealed);
+    return copy;
+}
+
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...)
 {
-    char text[512];
     va_list ap;
     if (g->logs++ >= GOSSIP_LOGS_MAX)
         return;
-    va_start(ap, fmt);
-    int n = vsnprintf(text, sizeof text, fmt, ap);
-    va_end(ap);
-    if (n < 0)
-        return;
-    size_t len = (size_t)n < sizeof text ? (size_t)n : sizeof text - 1;
     struct gossip_effect *e = effect_add(g, GOSSIP_LOG);
     e->level = level;
-    e->bytes = effect_bytes(g, str_of(text, len));
+    va_start(ap, fmt);
+    e->bytes = str_sub(arena_vprintf(&g->out->bytes, fmt, ap), 0, LOG_BYTES_MAX);
+    va_end(ap);
 }

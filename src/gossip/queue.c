@@ -134,12 +134,10 @@ size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, si
         used += overhead_bytes + item->bytes.n;
         parts++;
         take(arg, item);
-        if (item->transmits + 1 >= transmit_limit) {
+        if (++item->transmits >= transmit_limit)
             finish(q, item);
-        } else {
-            item->transmits++;
+        else
             again[again_count++] = item;
-        }
     }
     for (size_t i = 0; i < again_count; i++)
         tier_insert(q, again[i]);
@@ -149,12 +147,10 @@ size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, si
 void queue_sent(struct queue *q, struct queue_item *item, uint32_t transmit_limit)
 {
     tier_remove(q, item);
-    if (item->transmits + 1 >= transmit_limit) {
+    if (++item->transmits >= transmit_limit)
         finish(q, item);
-    } else {
-        item->transmits++;
+    else
         tier_insert(q, item);
-    }
 }
 
 size_t queue_prune(struct queue *q, size_t keep)
@@ -163,9 +159,7 @@ size_t queue_prune(struct queue *q, size_t keep)
     for (size_t t = q->tiers_count; t-- > 0 && q->count > keep;) {
         struct queue_tier *tier = &q->tiers[t];
         while (tier->count > 0 && q->count > keep) {
-            struct queue_item *item = tier->items[tier->count - 1]; /* the shortest, oldest */
-            tier->count--;
-            finish(q, item);
+            finish(q, tier->items[--tier->count]); /* the shortest, oldest */
             dropped++;
         }
     }

@@ -63,67 +63,32 @@ void spread_full_state(struct gossip *g, struct gossip_addr from, struct str sta
         effect_log(g, LOG_WARN, "Received a full state that does not decode");
 }
 
-static bool dispatch_known(struct gossip *g, uint8_t type, struct str body)
-{
-    switch (type) {
-    case MSG_PING: {
-        struct msg_ping m;
-        if (!msg_ping_decode(body, &m))
-            return false;
-        probe_ping(g, &m);
-        return true;
-    }
-    case MSG_INDIRECT_PING: {
-        struct msg_indirect_ping m;
-        if (!msg_indirect_ping_decode(body, &m))
-            return false;
-        probe_indirect_ping(g, &m);
-        return true;
-    }
-    case MSG_ACK: {
-        struct msg_ack m;
-        if (!msg_ack_decode(body, &m))
-            return false;
-        probe_ack(g, &m);
-        return true;
-    }
-    case MSG_NACK: {
-        struct msg_nack m;
-        if (!msg_nack_decode(body, &m))
-            return false;
-        probe_nack(g, &m);
-        return true;
-    }
-    case MSG_SUSPECT:
-    case MSG_DEAD: {
-        struct msg_accuse m;
-        if (!msg_accuse_decode(body, &m))
-            return false;
-        if (type == MSG_SUSPECT)
-            members_suspect(g, &m);
-        else
-            members_dead(g, &m);
-        return true;
-    }
-    case MSG_ALIVE: {
-        struct msg_alive m;
-        if (!msg_alive_decode(body, &m))
-            return false;
-        members_alive(g, &m);
-        return true;
-    }
-    case MSG_USER:
-        spread_user(g, g->packet_from, body);
-        return true;
-    default:
-        return false;
-    }
-}
-
 static void dispatch(void *arg, uint8_t type, struct str body)
 {
     struct gossip *g = arg;
-    if (!dispatch_known(g, type, body))
+    struct msg_ping ping;
+    struct msg_indirect_ping indirect;
+    struct msg_ack ack;
+    struct msg_nack nack;
+    struct msg_accuse accuse;
+    struct msg_alive alive;
+    if (type == MSG_PING && msg_ping_decode(body, &ping))
+        probe_ping(g, &ping);
+    else if (type == MSG_INDIRECT_PING && msg_indirect_ping_decode(body, &indirect))
+        probe_indirect_ping(g, &indirect);
+    else if (type == MSG_ACK && msg_ack_decode(body, &ack))
+        probe_ack(g, &ack);
+    else if (type == MSG_NACK && msg_nack_decode(body, &nack))
+        probe_nack(g, &nack);
+    else if (type == MSG_SUSPECT && msg_accuse_decode(body, &accuse))
+        members_suspect(g, &accuse);
+    else if (type == MSG_DEAD && msg_accuse_decode(body, &accuse))
+        members_dead(g, &accuse);
+    else if (type == MSG_ALIVE && msg_alive_decode(body, &alive))
+        members_alive(g, &alive);
+    else if (type == MSG_USER)
+        spread_user(g, g->packet_from, body);
+    else
         counter_add(&g->stats->packets_dropped_bad, 1);
 }
 
@@ -173,9 +138,8 @@ static size_t budget(const struct gossip *g)
 
 static struct str seal_packet(struct gossip *g, bool crc)
 {
-    struct buf sealed = { 0 };
-    packet_seal(&g->seal, &g->scratch, &sealed, packet_parts_join(&g->parts, &g->packet), crc);
-    return arena_str_take(&g->out->bytes, &sealed);
+    packet_seal(&g->seal, &g->scratch, &g->sealed, packet_parts_join(&g->parts, &g->packet), crc);
+    return effect_sealed(g);
 }
 
 static void send_sealed(struct gossip *g, struct gossip_addr to, struct str sealed)
