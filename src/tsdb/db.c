@@ -50,8 +50,10 @@ struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now)
 struct scan { /* what a look at the directory found */
     struct block **v;
     size_t n;
-    struct ulid *corrupt;
-    struct err *corrupt_errs;
+    struct corrupt_block {
+        struct ulid ulid;
+        struct err err;
+    } *corrupt;
     size_t corrupt_n;
 };
 
@@ -83,9 +85,7 @@ static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, s
         s->v[s->n++] = b;
     } else {
         s->corrupt = mem_realloc_array(s->corrupt, s->corrupt_n + 1, sizeof *s->corrupt);
-        s->corrupt_errs = mem_realloc_array(s->corrupt_errs, s->corrupt_n + 1, sizeof *s->corrupt_errs);
-        s->corrupt[s->corrupt_n] = *u;
-        s->corrupt_errs[s->corrupt_n++] = err;
+        s->corrupt[s->corrupt_n++] = (struct corrupt_block){ *u, err };
     }
 }
 
@@ -109,7 +109,6 @@ static void scan_deinit(struct scan *s)
 {
     block_list_release(&(struct block_list){ s->v, s->n });
     mem_free(s->corrupt);
-    mem_free(s->corrupt_errs);
 }
 
 static uint64_t head_bytes(struct tsdb *db)
@@ -143,7 +142,7 @@ static void mark_gone(struct tsdb *db, struct scan *s, bool *gone)
             for (size_t k = 0; k < s->n; k++)
                 gone[k] |= ulid_eq(&metas[k]->ulid, &metas[i]->parents[p].ulid);
             for (size_t k = 0; k < s->corrupt_n; k++) {
-                if (ulid_eq(&s->corrupt[k], &metas[i]->parents[p].ulid))
+                if (ulid_eq(&s->corrupt[k].ulid, &metas[i]->parents[p].ulid))
                     s->corrupt[k--] = s->corrupt[--s->corrupt_n];
             }
         }
@@ -173,8 +172,8 @@ bool tsdb_reload(struct tsdb *db, struct err *err)
     if (ok)
         mark_gone(db, &s, gone);
     if (ok && s.corrupt_n) {
-        *err = s.corrupt_errs[0];
-        ok = err_wrap(err, "corrupted block %s", s.corrupt[0].text);
+        *err = s.corrupt[0].err;
+        ok = err_wrap(err, "corrupted block %s", s.corrupt[0].ulid.text);
     }
     counter_add(&db->stats.reloads, 1);
     if (!ok) {
