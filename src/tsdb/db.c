@@ -125,18 +125,24 @@ static void mark_gone(struct tsdb *db, struct scan *s, bool *gone)
 {
     const struct block_meta **metas = mem_alloc_array(s->n, sizeof(struct block_meta *));
     uint64_t *sizes = mem_alloc_array(s->n, sizeof *sizes);
+    int64_t newest = INT64_MIN;
     for (size_t i = 0; i < s->n; i++) {
         metas[i] = &s->v[i]->meta;
+        newest = metas[i]->maxt > newest ? metas[i]->maxt : newest;
         sizes[i] = s->v[i]->size_bytes;
     }
     const uint64_t bytes_max = atomic_load(&db->retention_bytes);
-    plan_retention(metas, sizes, s->n, bytes_max ? head_bytes(db) : 0, atomic_load(&db->retention_ms), bytes_max, gone);
+    const int64_t age_max_ms = atomic_load(&db->retention_ms);
+    bool by_time = false, by_size = false;
+    plan_retention(metas, sizes, s->n, bytes_max ? head_bytes(db) : 0, age_max_ms, bytes_max, gone);
     for (size_t i = 0; i < s->n; i++) {
         if (gone[i] && !metas[i]->deletable && tsdb_is_held(db, metas[i], TSDB_DROPPED))
             gone[i] = false;
         if (gone[i] && !metas[i]->deletable)
-            counter_add(&db->stats.retention_time_deletions, 1);
+            *(age_max_ms > 0 && newest - metas[i]->maxt >= age_max_ms ? &by_time : &by_size) = true;
     }
+    counter_add(&db->stats.retention_time_deletions, by_time);
+    counter_add(&db->stats.retention_size_deletions, by_size);
     for (size_t i = 0; i < s->n; i++) {
         for (size_t p = 0; p < metas[i]->parents_count; p++) {
             for (size_t k = 0; k < s->n; k++)

@@ -68,10 +68,29 @@ static void a_corrupted_block_is_named_with_its_own_damage(void **state)
     memfs_free(w.fs);
 }
 
+static void retention_is_counted_once_under_the_limit_that_was_passed(void **state)
+{
+    (void)state;
+    for (int by_size = 0; by_size < 2; by_size++) {
+        struct world w = begin(RANGE_MS);
+        struct err err = { 0 };
+        assert_int_equal(w.db->blocks_count, 5);
+        tsdb_reconfigure(w.db, 0, (by_size ? 5 : 2) * RANGE_MS, by_size ? 1 : 1u << 30, 0);
+        assert_true(tsdb_reload(w.db, &err));
+        assert_true(tsdb_reload(w.db, &err));
+        assert_int_equal(w.db->blocks_count, by_size ? 0 : 2);
+        assert_int_equal(counter_get(&w.db->stats.retention_size_deletions), by_size);
+        assert_int_equal(counter_get(&w.db->stats.retention_time_deletions), !by_size);
+        tsdb_close(w.db);
+        memfs_free(w.fs);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_corrupted_block_is_named_with_its_own_damage),
+        cmocka_unit_test(retention_is_counted_once_under_the_limit_that_was_passed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
