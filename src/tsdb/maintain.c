@@ -237,6 +237,16 @@ static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
     }
 }
 
+/* They are sorted by mint. */
+static bool any_overlap(struct block *const *v, size_t n)
+{
+    for (size_t i = 1; i < n; i++) {
+        if (v[i]->meta.mint < v[i - 1]->meta.maxt)
+            return true;
+    }
+    return false;
+}
+
 static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n, const _Atomic bool *stop)
 {
     struct ulid ulid = tsdb_new_ulid(db, now);
@@ -249,6 +259,7 @@ static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n,
     bool ok = compact_blocks(db->fs, tsdb_dir(db), v, n, &meta, stop, &written, &err);
     if (ok) {
         counter_add(&db->stats.compactions, 1);
+        counter_add(&db->stats.vertical_compactions, any_overlap(v, n));
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
         log_info("compact blocks", LOG_INT("count", n), LOG_INT("mint", meta.mint), LOG_INT("maxt", meta.maxt),
                  LOG_CSTR("ulid", ulid.text), LOG_F64("duration_seconds", stopwatch_seconds(w)));

@@ -86,11 +86,26 @@ static void retention_is_counted_once_under_the_limit_that_was_passed(void **sta
     }
 }
 
+static void a_merge_of_blocks_that_overlap_is_counted_as_vertical(void **state)
+{
+    struct world w = begin(3 * RANGE_MS);
+    (void)state;
+    assert_int_equal(counter_get(&w.db->stats.vertical_compactions), 0);
+    tsdb_reconfigure(w.db, 300 * MINUTE, 0, 0, 0);
+    write_at(&w, NOW + 1);
+    write_at(&w, NOW + 135 * MINUTE); /* late samples become blocks when the head does */
+    tsdb_maintain(w.db, NOW, NULL);
+    assert_int_equal(counter_get(&w.db->stats.vertical_compactions), 1);
+    tsdb_close(w.db);
+    memfs_free(w.fs);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_corrupted_block_is_named_with_its_own_damage),
         cmocka_unit_test(retention_is_counted_once_under_the_limit_that_was_passed),
+        cmocka_unit_test(a_merge_of_blocks_that_overlap_is_counted_as_vertical),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
