@@ -52,7 +52,7 @@ static int compare_targets(const void *x, const void *y)
     const struct one_target *a = x, *b = y;
     int d = compare(a, b);
     d = d ? d : (a->health > b->health) - (a->health < b->health);
-    return d ? d : wire_time_cmp(a->scraped, b->scraped);
+    return d ? d : wire_time_cmp(b->scraped, a->scraped); /* the newest first */
 }
 
 /* ---- writing ---- */

@@ -53,7 +53,7 @@ static void end(struct seen *s, const char *want)
     arena_deinit(&s->arena);
 }
 
-static void the_target_that_is_down_stays(void **state)
+static void the_target_that_is_down_stays_and_of_those_the_newest(void **state)
 {
     static const struct str own[] = { STR_INIT("replica") };
     const struct str_list replica = { own, 1 };
@@ -62,9 +62,10 @@ static void the_target_that_is_down_stays(void **state)
     begin(&s);
     add(&s, TOPIC_TARGETS, "a", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"up\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
     add(&s, TOPIC_TARGETS, "b", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"}}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+    add(&s, TOPIC_TARGETS, "c", "{\"activeTargets\":[{\"scrapeUrl\":\"u\",\"health\":\"down\",\"labels\":{\"j\":\"1\"},\"lastScrape\":\"2025-03-15T16:00:01Z\"}]}");
     view_targets_write(&s.arena, s.messages, s.n, &replica, &s.w);
     end(&s, "{\"activeTargets\":[{\"discoveredLabels\":{},\"labels\":{\"j\":\"1\"},\"scrapePool\":\"\",\"scrapeUrl\":\"u\",\"globalUrl\":\"\",\"lastError\":\"\","
-            "\"lastScrape\":\"0001-01-01T00:00:00Z\",\"lastScrapeDuration\":0,\"health\":\"down\"}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
+            "\"lastScrape\":\"2025-03-15T16:00:01Z\",\"lastScrapeDuration\":0,\"health\":\"down\"}],\"droppedTargets\":[{\"discoveredLabels\":{\"d\":\"1\"}}]}");
 }
 
 static void what_is_said_of_a_metric_is_there_once(void **state)
@@ -97,7 +98,8 @@ static void damaged_messages_hurt_nobody(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(the_target_that_is_down_stays), cmocka_unit_test(what_is_said_of_a_metric_is_there_once),
+    const struct CMUnitTest tests[] = { cmocka_unit_test(the_target_that_is_down_stays_and_of_those_the_newest),
+                                        cmocka_unit_test(what_is_said_of_a_metric_is_there_once),
                                         cmocka_unit_test(damaged_messages_hurt_nobody) };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
