@@ -148,6 +148,6 @@ MUST_CHECK bool wal_truncate(struct wal *w, uint32_t number, struct err *err);
 /* The last segment that is missing or not as it was written; false: none, or the disk does not say. On the thread that truncates. */
 enum wal_look { WAL_LOOK_RUNNING, WAL_LOOK_LAST }; /* the last one puts nothing off */
 bool wal_find_damage(struct wal *w, enum wal_look how, uint32_t *segment);
-uint64_t wal_dir_bytes(struct fs *fs, struct str dir); /* of all files under it */
+uint64_t wal_dir_bytes(struct fs *fs, struct str dir); /* of its files, and those of its folders */
 
 #endif

@@ -352,22 +352,24 @@ bool wal_truncate(struct wal *w, uint32_t number, struct err *err)
     return ok;
 }
 
-uint64_t wal_dir_bytes(struct fs *fs, struct str dir)
+static uint64_t tree_bytes(struct fs *fs, struct str dir, unsigned levels)
 {
     struct buf names = { 0 };
-    struct str rest, name;
+    struct str name;
     struct err ignored;
     uint64_t total = 0;
-    if (!fs->list(fs, dir, &names, &ignored)) {
-        buf_deinit(&names);
-        return 0;
-    }
-    for (rest = buf_view(&names); names_next(&rest, &name);) {
+    bool listed = levels > 0 && fs->list(fs, dir, &names, &ignored);
+    for (struct str rest = buf_view(&names); listed && names_next(&rest, &name);) {
         struct fs_stat st;
         struct str p = PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
         if (fs->stat(fs, p, &st, &ignored))
-            total += st.is_dir ? wal_dir_bytes(fs, p) : st.size_bytes;
+            total += st.is_dir ? tree_bytes(fs, p, levels - 1) : st.size_bytes;
     }
     buf_deinit(&names);
     return total;
+}
+
+uint64_t wal_dir_bytes(struct fs *fs, struct str dir)
+{
+    return tree_bytes(fs, dir, 2); /* checkpoints lie one deep; a link may lead in a circle */
 }
