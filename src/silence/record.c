@@ -21,6 +21,8 @@ enum { /* field numbers */
     SIL_COMMENT = 9, SIL_ANNOTATIONS = 10, SIL_SETS = 11,
     MATCHER_TYPE = 1, MATCHER_NAME = 2, MATCHER_PATTERN = 3,
 };
+/* A bit for each of these numbers. */
+static const uint32_t MESH_KNOWN = 1 << MESH_SILENCE | 1 << MESH_EXPIRES, SIL_KNOWN = ((2 << SIL_SETS) - 1) & ~(1 << 6);
 
 /* ---- Reading ---- */
 
@@ -40,45 +42,26 @@ static bool is_message(const struct pb_field *f, uint32_t number)
     return f->number == number && f->type == PB_LEN;
 }
 
-static bool check_matcher(struct str message)
+/* Matchers, annotations and comments have two texts: in field `first` and in the next. */
+static bool check_texts(struct str message, uint32_t first)
 {
-    struct pb_reader r;
+    struct pb_reader r = { .rest = message };
     struct pb_field f;
-    bool ok = true;
-    pb_reader_init(&r, message);
-    while (ok && pb_next(&r, &f))
-        if (is_message(&f, MATCHER_NAME) || is_message(&f, MATCHER_PATTERN))
-            ok = utf8_valid(f.bytes);
-    return ok && !r.failed;
-}
-
-static bool check_pair(struct str message) /* {1 text, 2 text}: annotations and comments */
-{
-    struct pb_reader r;
-    struct pb_field f;
-    bool ok = true;
-    pb_reader_init(&r, message);
-    while (ok && pb_next(&r, &f))
-        if (is_message(&f, 1) || is_message(&f, 2))
-            ok = utf8_valid(f.bytes);
-    return ok && !r.failed;
+    while (pb_next(&r, &f))
+        if ((is_message(&f, first) || is_message(&f, first + 1)) && !utf8_valid(f.bytes))
+            return false;
+    return !r.failed;
 }
 
 static bool survey_set(struct survey *s, struct str message)
 {
-    struct pb_reader r;
-    struct pb_field f;
-    bool ok = true;
+    struct pb_reader r = { .rest = message };
     if (s->sets_count++ == 0)
         s->first_set = message;
-    pb_reader_init(&r, message);
-    while (ok && pb_next(&r, &f)) {
-        if (!is_message(&f, 1))
-            continue;
-        s->set_matchers++;
-        ok = check_matcher(f.bytes);
-    }
-    return ok && !r.failed;
+    for (struct str matcher; pb_next_bytes(&r, 1, &matcher); s->set_matchers++)
+        if (!check_texts(matcher, MATCHER_NAME))
+            return false;
+    return !r.failed;
 }
 
 static bool survey_text(const struct pb_field *f, struct str *text)
@@ -94,7 +77,7 @@ static bool survey_field(struct survey *s, const struct pb_field *f)
         return survey_text(f, &s->id);
     case SIL_MATCHERS:
         s->old_matchers++;
-        return f->type == PB_LEN && check_matcher(f->bytes);
+        return f->type == PB_LEN && check_texts(f->bytes, MATCHER_NAME);
     case SIL_STARTS:
         return f->type == PB_LEN && pb_read_time(f->bytes, &s->starts_at);
     case SIL_ENDS:
@@ -105,14 +88,14 @@ static bool survey_field(struct survey *s, const struct pb_field *f)
         if (!s->has_comments)
             s->first_comment = f->bytes;
         s->has_comments = true;
-        return f->type == PB_LEN && check_pair(f->bytes);
+        return f->type == PB_LEN && check_texts(f->bytes, 1);
     case SIL_CREATED_BY:
         return survey_text(f, &s->created_by);
     case SIL_COMMENT:
         return survey_text(f, &s->comment);
     case SIL_ANNOTATIONS:
         s->annotations++;
-        return f->type == PB_LEN && check_pair(f->bytes);
+        return f->type == PB_LEN && check_texts(f->bytes, 1);
     case SIL_SETS:
         return f->type == PB_LEN && survey_set(s, f->bytes);
     default:
@@ -181,64 +164,32 @@ static void copy_field(struct buf *out, const struct pb_field *f)
     }
 }
 
-static bool is_known(uint32_t number)
+static void copy_unknown(struct buf *out, struct str message, uint32_t known)
 {
-    return number >= SIL_ID && number <= SIL_SETS && number != 6;
-}
-
-static void copy_unknown_silence(struct buf *out, struct str silence)
-{
-    struct pb_reader r;
+    struct pb_reader r = { .rest = message };
     struct pb_field f;
-    pb_reader_init(&r, silence);
     while (pb_next(&r, &f))
-        if (!is_known(f.number))
+        if (f.number > SIL_SETS || !(known >> f.number & 1))
             copy_field(out, &f);
-}
-
-static void copy_unknown_mesh(struct buf *out, struct str record)
-{
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, record);
-    while (pb_next(&r, &f))
-        if (f.number != MESH_SILENCE && f.number != MESH_EXPIRES)
-            copy_field(out, &f);
-}
-
-static uint64_t wire_type(enum match_op op)
-{
-    switch (op) {
-    case MATCH_EQ:
-        return 0;
-    case MATCH_RE:
-        return 1;
-    case MATCH_NE:
-        return 2;
-    case MATCH_NRE:
-        return 3;
-    }
-    return 0;
-}
-
-static void write_matchers(struct buf *out, uint32_t number, const struct matchers *ms)
-{
-    for (size_t i = 0; i < ms->n; i++) {
-        size_t mark = pb_begin(out, number);
-        if (ms->v[i].op != MATCH_EQ)
-            pb_write_u64(out, MATCHER_TYPE, wire_type(ms->v[i].op));
-        if (ms->v[i].name.n)
-            pb_write_str(out, MATCHER_NAME, ms->v[i].name);
-        if (ms->v[i].value.n)
-            pb_write_str(out, MATCHER_PATTERN, ms->v[i].value);
-        pb_end(out, mark);
-    }
 }
 
 static void write_text(struct buf *out, uint32_t number, struct str s)
 {
     if (s.n)
         pb_write_str(out, number, s);
+}
+
+static void write_matchers(struct buf *out, uint32_t number, const struct matchers *ms)
+{
+    static const uint64_t types[] = { [MATCH_RE] = 1, [MATCH_NE] = 2, [MATCH_NRE] = 3 };
+    for (size_t i = 0; i < ms->n; i++) {
+        size_t mark = pb_begin(out, number);
+        if (ms->v[i].op != MATCH_EQ)
+            pb_write_u64(out, MATCHER_TYPE, types[ms->v[i].op]);
+        write_text(out, MATCHER_NAME, ms->v[i].name);
+        write_text(out, MATCHER_PATTERN, ms->v[i].value);
+        pb_end(out, mark);
+    }
 }
 
 void silence_record_write(struct buf *out, const struct silence_parts *p)
@@ -261,11 +212,11 @@ void silence_record_write(struct buf *out, const struct silence_parts *p)
         pb_end(out, set);
     }
     if (has_base)
-        copy_unknown_silence(out, base.silence);
+        copy_unknown(out, base.silence, SIL_KNOWN);
     pb_end(out, silence);
     pb_write_time(out, MESH_EXPIRES, p->expires_at);
     if (has_base)
-        copy_unknown_mesh(out, p->base);
+        copy_unknown(out, p->base, MESH_KNOWN);
 }
 
 size_t silence_record_limited_bytes(struct str record)
@@ -274,12 +225,9 @@ size_t silence_record_limited_bytes(struct str record)
     bool ok = survey_record(record, &s);
     ASSERT(ok);
     size_t copy = 0;
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, s.silence);
-    while (pb_next(&r, &f))
-        if (is_message(&f, SIL_MATCHERS))
-            copy += 1 + uvarint_size(f.bytes.n) + f.bytes.n;
+    struct pb_reader r = { .rest = s.silence };
+    for (struct str matcher; pb_next_bytes(&r, SIL_MATCHERS, &matcher);)
+        copy += 1 + uvarint_size(matcher.n) + matcher.n;
     size_t with = s.silence.n, without = with - copy;
     return record.n - with - uvarint_size(with) + without + uvarint_size(without);
 }
@@ -303,15 +251,12 @@ static bool copy_is_there(const struct survey *s)
     return more_old == more_set;
 }
 
-static struct str comment_part(struct str message, uint32_t number)
+static struct str last_text(struct str message, uint32_t number)
 {
-    struct pb_reader r;
-    struct pb_field f;
+    struct pb_reader r = { .rest = message };
     struct str text = STR_EMPTY;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f))
-        if (is_message(&f, number))
-            text = f.bytes;
+    while (pb_next_bytes(&r, number, &text))
+        continue;
     return text;
 }
 
@@ -323,15 +268,10 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
         return record;
     buf_reset(scratch);
     size_t silence = pb_begin(scratch, MESH_SILENCE);
-    struct pb_reader r;
+    struct pb_reader set = { .rest = s->first_set }, r = { .rest = s->silence };
     struct pb_field f;
-    if (s->sets_count) {
-        pb_reader_init(&r, s->first_set);
-        while (pb_next(&r, &f))
-            if (is_message(&f, 1))
-                pb_write_str(scratch, SIL_MATCHERS, f.bytes);
-    }
-    pb_reader_init(&r, s->silence);
+    for (struct str matcher; s->sets_count && pb_next_bytes(&set, 1, &matcher);)
+        pb_write_str(scratch, SIL_MATCHERS, matcher);
     while (pb_next(&r, &f)) {
         bool replaced = (f.number == SIL_MATCHERS && s->sets_count) || f.number == SIL_COMMENTS ||
                         (s->has_comments && (f.number == SIL_CREATED_BY || f.number == SIL_COMMENT));
@@ -339,12 +279,12 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
             copy_field(scratch, &f);
     }
     if (s->has_comments) {
-        write_text(scratch, SIL_CREATED_BY, comment_part(s->first_comment, 1));
-        write_text(scratch, SIL_COMMENT, comment_part(s->first_comment, 2));
+        write_text(scratch, SIL_CREATED_BY, last_text(s->first_comment, 1));
+        write_text(scratch, SIL_COMMENT, last_text(s->first_comment, 2));
     }
     pb_end(scratch, silence);
     pb_write_time(scratch, MESH_EXPIRES, s->expires_at);
-    copy_unknown_mesh(scratch, record);
+    copy_unknown(scratch, record, MESH_KNOWN);
     return buf_view(scratch);
 }
 
@@ -354,11 +294,10 @@ static struct str put_in_order(struct str record, const struct survey *s, struct
 static bool fill_matcher(struct matcher *m, struct str message, bool compile, size_t *effort, struct err *why)
 {
     static const enum match_op ops[] = { MATCH_EQ, MATCH_RE, MATCH_NE, MATCH_NRE };
-    struct pb_reader r;
+    struct pb_reader r = { .rest = message };
     struct pb_field f;
     struct str name = STR_EMPTY, pattern = STR_EMPTY;
     uint64_t type = 0;
-    pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.number == MATCHER_TYPE && f.type == PB_VARINT)
             type = f.value;
@@ -378,15 +317,10 @@ static bool fill_matcher(struct matcher *m, struct str message, bool compile, si
 static size_t fill_matchers(struct matcher *v, struct str message, uint32_t number, struct silence *s, size_t *effort,
                             struct err *why)
 {
-    struct pb_reader r;
-    struct pb_field f;
+    struct pb_reader r = { .rest = message };
     size_t n = 0;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f)) {
-        if (!is_message(&f, number))
-            continue;
-        s->uncompiled = !fill_matcher(&v[n++], f.bytes, !s->uncompiled, effort, why);
-    }
+    for (struct str matcher; pb_next_bytes(&r, number, &matcher); n++)
+        s->uncompiled = !fill_matcher(&v[n], matcher, !s->uncompiled, effort, why);
     return n;
 }
 
@@ -399,14 +333,10 @@ static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *
         sets[0] = (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, &effort, why) };
         s->sets_count = 1;
     }
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, sv->silence);
-    while (sv->sets_count && pb_next(&r, &f)) {
-        if (!is_message(&f, SIL_SETS))
-            continue;
+    struct pb_reader r = { .rest = sv->silence };
+    for (struct str message; pb_next_bytes(&r, SIL_SETS, &message);) {
         struct matchers *set = &sets[s->sets_count++];
-        *set = (struct matchers){ at, fill_matchers(at, f.bytes, 1, s, &effort, why) };
+        *set = (struct matchers){ at, fill_matchers(at, message, 1, s, &effort, why) };
         at += set->n;
     }
     s->unsendable = s->sets_count == 0;
@@ -417,14 +347,10 @@ static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *
 
 static void fill_annotations(struct silence *s, struct label *v, struct str silence)
 {
-    struct pb_reader r;
-    struct pb_field f;
+    struct pb_reader r = { .rest = silence };
     size_t n = 0;
-    pb_reader_init(&r, silence);
-    while (pb_next(&r, &f)) {
-        if (!is_message(&f, SIL_ANNOTATIONS))
-            continue;
-        struct label pair = { comment_part(f.bytes, 1), comment_part(f.bytes, 2) };
+    for (struct str message; pb_next_bytes(&r, SIL_ANNOTATIONS, &message);) {
+        struct label pair = { last_text(message, 1), last_text(message, 2) };
         size_t at = 0; /* sorted by name; the last of equal names counts */
         for (size_t end = n; at < end;) {
             const size_t middle = (at + end) / 2;

@@ -78,8 +78,9 @@ static struct memo *memo_of(struct alert_slot *s)
 }
 
 /* Puts the entry into the slot's list, which is there. */
-static void memo_add(struct alert_slot *s, struct entry *e)
+static void memo_add(void *slot, struct entry *e)
 {
+    struct alert_slot *s = slot;
     struct memo *m = memo_of(s);
     uint32_t at = m->n;
     for (uint32_t i = 0; i < m->n; i++)
@@ -87,13 +88,10 @@ static void memo_add(struct alert_slot *s, struct entry *e)
             return;
     if (m->n == m->capacity) {
         uint32_t capacity = m->capacity ? m->capacity * 2 : 1;
-        struct memo *grown = mem_alloc(sizeof *grown + capacity * sizeof(struct entry *));
-        grown->capacity = capacity;
-        grown->n = m->n;
-        memcpy(grown->v, m->v, m->n * sizeof(struct entry *));
-        if (m != &none)
-            mem_free(m);
-        s->memo[ALERT_MEMO_SILENCE] = m = grown;
+        m = mem_realloc(m == &none ? NULL : m, sizeof *m + capacity * sizeof(struct entry *));
+        m->capacity = capacity;
+        m->n = at;
+        s->memo[ALERT_MEMO_SILENCE] = m;
     }
     while (at > 0 && str_cmp(m->v[at - 1]->value->id, e->value->id) > 0) {
         m->v[at] = m->v[at - 1];
@@ -101,12 +99,7 @@ static void memo_add(struct alert_slot *s, struct entry *e)
     }
     m->v[at] = e;
     m->n++;
-    silence_entry_retain(e);
-}
-
-static void memo_visit(void *arg, struct entry *e)
-{
-    memo_add(arg, e);
+    e->refs++;
 }
 
 /* ---- Matching new silences ---- */
@@ -164,12 +157,10 @@ static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
     const struct matcher *best = NULL;
     for (size_t i = 0; i < e->value->sets_count; i++) {
         size_t count = candidates_count(sl, &e->value->sets[i], &best);
-        if (count > CANDIDATES_MAX)
+        if (count > CANDIDATES_MAX - total)
             return false;
         total += count;
     }
-    if (total > CANDIDATES_MAX)
-        return false;
     for (size_t i = 0; i < e->value->sets_count; i++) {
         candidates_count(sl, &e->value->sets[i], &best);
         offer_candidates(sl, e, best);
@@ -181,13 +172,11 @@ static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
 /* One slice of a walk over all slots; true when it has come to the end. */
 static bool match_by_walk(struct silencer *sl, struct entry *e, size_t slots_max, size_t *work)
 {
-    struct alert_slot *s;
-    while (*work < slots_max) {
-        s = alert_store_next(sl->alerts, &sl->cursor);
+    for (; *work < slots_max; ++*work) {
+        struct alert_slot *s = alert_store_next(sl->alerts, &sl->cursor);
         if (!s)
             return true;
         offer(sl, s, e);
-        ++*work;
     }
     return false;
 }
@@ -225,9 +214,9 @@ static struct memo *memo_complete(struct silencer *sl, struct wire_time now, str
     bool missing = !memo_of(s);
     if (missing)
         s->memo[ALERT_MEMO_SILENCE] = (void *)(uintptr_t)&none;
-    size_t fresh = silence_store_fresh_count(st);
+    size_t fresh = st->fresh_count;
     if (missing || fresh > FRESH_TESTED_MAX) {
-        silence_store_visit(st, now, labels_of(sl, s), memo_visit, s);
+        silence_store_visit(st, now, labels_of(sl, s), memo_add, s);
         return memo_of(s);
     }
     for (size_t i = 0; i < fresh; i++) {

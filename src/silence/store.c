@@ -47,11 +47,6 @@ const size_t silence_metrics_count = ARRAY_LEN(silence_metrics);
 
 /* ---- Entries ---- */
 
-void silence_entry_retain(struct entry *e)
-{
-    e->refs++;
-}
-
 void silence_entry_release(struct entry *e)
 {
     ASSERT(e->refs > 0);
@@ -70,20 +65,15 @@ static size_t take_place(struct silence_store *st)
     return st->places_count++;
 }
 
-static void give_place(struct silence_store *st, size_t at)
-{
-    st->places[at] = NULL;
-    MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
-    st->free[st->free_count++] = at;
-}
-
 static void entry_kill(struct silence_store *st, struct entry *e)
 {
     ASSERT(!e->dead);
     silence_index_remove(&st->index, e);
     const struct entry *live = map_remove(&st->by_id, e->value->id);
     ASSERT(live == e && st->places[e->at] == e); /* S1 */
-    give_place(st, e->at);
+    st->places[e->at] = NULL;
+    MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
+    st->free[st->free_count++] = e->at;
     st->uncompiled_count -= e->value->uncompiled;
     e->dead = true;
     silence_entry_release(e);
@@ -102,18 +92,13 @@ static void fresh_add(struct silence_store *st, struct entry *e)
         st->fresh = mem_realloc_array(st->fresh, st->fresh_capacity, sizeof *st->fresh);
     }
     e->queued = true;
-    silence_entry_retain(e);
+    e->refs++;
     st->fresh[st->fresh_first + st->fresh_count++] = e;
 }
 
 struct entry *silence_store_fresh(const struct silence_store *st)
 {
     return st->fresh_count ? st->fresh[st->fresh_first] : NULL;
-}
-
-size_t silence_store_fresh_count(const struct silence_store *st)
-{
-    return st->fresh_count;
 }
 
 void silence_store_fresh_done(struct silence_store *st)
@@ -182,9 +167,7 @@ void silence_store_free(struct silence_store *st)
 {
     if (!st)
         return;
-    ASSERT(!st->has_silencer);
-    while (st->fresh_count)
-        silence_store_fresh_done(st);
+    ASSERT(!st->has_silencer && st->fresh_count == 0);
     for (size_t i = 0; i < st->places_count; i++)
         if (st->places[i])
             entry_kill(st, st->places[i]);
@@ -244,59 +227,40 @@ void silence_record_append(struct buf *out, const struct silence *s)
     pb_end(out, mark);
 }
 
-static bool matches_empty(const struct matcher *m, const struct regex *re)
+static struct go_quoted quoted(struct str s)
 {
-    switch (m->op) {
-    case MATCH_EQ:
-        return m->value.n == 0;
-    case MATCH_RE:
-        return regex_match(re, STR_EMPTY);
-    case MATCH_NE:
-    case MATCH_NRE:
-        return false;
-    }
-    return false;
-}
-
-static void quote(struct buf *b, struct str s)
-{
-    buf_reset(b);
-    go_quote(b, str_sub(s, 0, 256));
+    return go_quoted(str_sub(s, 0, 256));
 }
 
 static bool validate_matcher(const struct silence_store *st, const struct matcher *m, bool *empty, size_t *effort,
-                             struct buf *quoted, struct err *err)
+                             struct err *err)
 {
     bool name_ok = st->options.mode == MATCHER_CLASSIC ? label_name_is_classic(m->name) : label_name_is_utf8(m->name);
-    if (!name_ok) {
-        quote(quoted, m->name);
-        return err_set(err, ERR_INVALID, "invalid label name %.*s", STR_ARG(buf_view(quoted)));
-    }
+    if (!name_ok)
+        return err_set(err, ERR_INVALID, "invalid label name %s", quoted(m->name).text);
     struct regex *re = NULL;
-    quote(quoted, m->value);
     if (m->op == MATCH_RE || m->op == MATCH_NRE) {
         re = regex_compile(m->value, 0, err);
         if (!re)
-            return err_wrap(err, "invalid regular expression %.*s", STR_ARG(buf_view(quoted)));
+            return err_wrap(err, "invalid regular expression %s", quoted(m->value).text);
     } else if (!utf8_valid(m->value)) {
-        return err_set(err, ERR_INVALID, "invalid label value %.*s", STR_ARG(buf_view(quoted)));
+        return err_set(err, ERR_INVALID, "invalid label value %s", quoted(m->value).text);
     }
-    *empty = matches_empty(m, re);
+    *empty = m->op == MATCH_EQ ? m->value.n == 0 : m->op == MATCH_RE && regex_match(re, STR_EMPTY);
     bool affordable = regex_spend(effort, re, err);
-    if (re)
-        regex_release(re);
+    regex_release(re);
     return affordable;
 }
 
 static bool validate_set(const struct silence_store *st, const struct matchers *set, size_t number, size_t *effort,
-                         struct buf *quoted, struct err *err)
+                         struct err *err)
 {
     if (set->n == 0)
         return err_set(err, ERR_INVALID, "matcher set %zu is empty", number);
     bool all_empty = true;
     for (size_t i = 0; i < set->n; i++) {
         bool empty = false;
-        if (!validate_matcher(st, &set->v[i], &empty, effort, quoted, err))
+        if (!validate_matcher(st, &set->v[i], &empty, effort, err))
             return err_wrap(err, "invalid label matcher %zu in set %zu", i, number);
         all_empty = all_empty && empty;
     }
@@ -309,24 +273,20 @@ static bool validate_set(const struct silence_store *st, const struct matchers *
 static bool validate(const struct silence_store *st, const struct silence_spec *spec, struct wire_time starts_at,
                      struct err *err)
 {
-    struct buf quoted = { 0 };
     size_t matchers = 0, effort = 0;
-    bool ok = true;
     for (size_t i = 0; i < spec->sets_count; i++)
         matchers += spec->sets[i].n;
     if (spec->sets_count == 0)
-        ok = err_set(err, ERR_INVALID, "at least one matcher set required");
-    else if (spec->sets_count > SILENCE_SETS_MAX || matchers > SILENCE_MATCHERS_MAX / 2 ||
-             spec->annotations.n > SILENCE_ANNOTATIONS_MAX)
-        ok = err_set(err, ERR_INVALID, "too many matchers or annotations");
-    for (size_t i = 0; ok && i < spec->sets_count; i++)
-        ok = validate_set(st, &spec->sets[i], i, &effort, &quoted, err);
-    if (ok && wire_time_is_zero(spec->ends_at))
-        ok = err_set(err, ERR_INVALID, "invalid zero end timestamp");
-    if (ok && wire_time_cmp(spec->ends_at, starts_at) < 0)
-        ok = err_set(err, ERR_INVALID, "end time must not be before start time");
-    buf_deinit(&quoted);
-    return ok ? true : err_wrap(err, "invalid silence");
+        return err_set(err, ERR_INVALID, "at least one matcher set required");
+    if (spec->sets_count > SILENCE_SETS_MAX || matchers > SILENCE_MATCHERS_MAX / 2 ||
+        spec->annotations.n > SILENCE_ANNOTATIONS_MAX)
+        return err_set(err, ERR_INVALID, "too many matchers or annotations");
+    for (size_t i = 0; i < spec->sets_count; i++)
+        if (!validate_set(st, &spec->sets[i], i, &effort, err))
+            return false;
+    if (wire_time_is_zero(spec->ends_at))
+        return err_set(err, ERR_INVALID, "invalid zero end timestamp");
+    return wire_time_cmp(spec->ends_at, starts_at) >= 0 || err_set(err, ERR_INVALID, "end time must not be before start time");
 }
 
 static bool can_update(const struct silence *prev, const struct silence_spec *spec, struct wire_time starts_at,
@@ -334,15 +294,10 @@ static bool can_update(const struct silence *prev, const struct silence_spec *sp
 {
     if (!silence_sets_eq(prev->sets, prev->sets_count, spec->sets, spec->sets_count))
         return false;
-    switch (silence_state_at(prev, now)) {
-    case SILENCE_ACTIVE:
+    enum silence_state state = silence_state_at(prev, now);
+    if (state == SILENCE_ACTIVE)
         return starts_at.s == prev->starts_at.s && wire_time_cmp(spec->ends_at, now) >= 0;
-    case SILENCE_PENDING:
-        return wire_time_cmp(starts_at, now) >= 0;
-    case SILENCE_EXPIRED:
-        return false;
-    }
-    return false;
+    return state == SILENCE_PENDING && wire_time_cmp(starts_at, now) >= 0;
 }
 
 static struct wire_time newer_than(struct wire_time now, const struct silence *prev)
@@ -445,7 +400,7 @@ bool silence_store_set(struct silence_store *st, struct wire_time now, const str
         .annotations = spec->annotations,
     };
     if (!validate(st, spec, p.starts_at, err))
-        return false;
+        return err_wrap(err, "invalid silence");
     const struct silence *prev = spec->id.n ? silence_store_get(st, spec->id) : NULL;
     if (spec->id.n && !prev)
         return err_set(err, ERR_NOT_FOUND, "silence not found");

@@ -71,14 +71,12 @@ struct silence_store {
     struct buf scratch;
     struct silence_stats stats;
 };
-void silence_entry_retain(struct entry *e);
 void silence_entry_release(struct entry *e);
 /* All entries that match these labels, whatever their state; the index drops what has expired on the way. */
 void silence_store_visit(struct silence_store *st, struct wire_time now, struct labels ls,
                  void (*visit)(void *arg, struct entry *e), void *arg);
 /* The oldest entry that waits for the alerts, or NULL. */
 struct entry *silence_store_fresh(const struct silence_store *st);
-size_t silence_store_fresh_count(const struct silence_store *st);
 void silence_store_fresh_done(struct silence_store *st);
 
 #endif

@@ -66,18 +66,10 @@ static int compare_keys(const void *a, const void *b)
     const struct sort_key *x = a, *y = b;
     if (x->state != y->state)
         return x->state < y->state ? -1 : 1;
-    int order = 0;
-    switch (x->state) {
-    case SILENCE_ACTIVE:
-        order = wire_time_cmp(x->s->ends_at, y->s->ends_at);
-        break;
-    case SILENCE_PENDING:
-        order = wire_time_cmp(x->s->starts_at, y->s->starts_at);
-        break;
-    case SILENCE_EXPIRED:
-        order = wire_time_cmp(y->s->ends_at, x->s->ends_at);
-        break;
-    }
+    int order = x->state == SILENCE_PENDING ? wire_time_cmp(x->s->starts_at, y->s->starts_at)
+                                            : wire_time_cmp(x->s->ends_at, y->s->ends_at);
+    if (x->state == SILENCE_EXPIRED) /* the latest first */
+        order = -order;
     return order ? order : str_cmp(x->s->id, y->s->id);
 }
 
