@@ -25,13 +25,6 @@ uint64_t claim_key(struct str nflog_key)
 
 /* ---- Writing ---- */
 
-static void write_name(struct buf *out, struct str name)
-{
-    ASSERT(name.n <= CLAIM_NAME_MAX);
-    uvarint_write(out, name.n);
-    buf_str(out, name);
-}
-
 static void write_time(struct buf *out, struct wire_time t)
 {
     uvarint_write(out, (uint64_t)t.s - (uint64_t)WIRE_TIME_ZERO.s);
@@ -43,25 +36,18 @@ bool claim_batch_add(struct claim_batch *b, const struct claim_message *m)
     if (b->bytes.n > CLAIM_BYTES_MAX - MESSAGE_BYTES_MAX)
         return false;
     if (b->bytes.n == 0) { /* a name leaves room */
-        ASSERT(m->holder.n > 0);
+        ASSERT(m->holder.n > 0 && m->holder.n <= CLAIM_NAME_MAX);
         buf_byte(&b->bytes, VERSION);
-        write_name(&b->bytes, m->holder);
+        uvarint_write(&b->bytes, m->holder.n);
+        buf_str(&b->bytes, m->holder);
     }
     buf_byte(&b->bytes, (char)m->kind);
     buf_le64(&b->bytes, m->key);
     uvarint_write(&b->bytes, m->serial);
-    switch (m->kind) {
-    case CLAIM_FAIL:
-    case CLAIM_YES:
-        break;
-    case CLAIM_ASK:
-    case CLAIM_DUE:
+    if (m->kind == CLAIM_ASK || m->kind == CLAIM_DUE)
         write_time(&b->bytes, m->seen);
-        break;
-    case CLAIM_BUSY:
+    else if (m->kind == CLAIM_BUSY)
         uvarint_write(&b->bytes, m->wait_ms);
-        break;
-    }
     return true;
 }
 
@@ -77,11 +63,6 @@ void claim_batch_deinit(struct claim_batch *b)
 }
 
 /* ---- Reading ---- */
-
-static bool take_name(struct str *rest, struct str *name)
-{
-    return uvarint_take_str(rest, name) && name->n <= CLAIM_NAME_MAX;
-}
 
 static bool take_u32(struct str *rest, uint32_t max, uint32_t *v)
 {
@@ -109,22 +90,14 @@ void claim_reader_init(struct claim_reader *r, struct str bytes)
     if (r->failed)
         return;
     r->rest = str_from(bytes, 1);
-    r->failed = !take_name(&r->rest, &r->holder) || r->holder.n == 0;
+    r->failed = !uvarint_take_str(&r->rest, &r->holder) || r->holder.n == 0 || r->holder.n > CLAIM_NAME_MAX;
 }
 
 static bool take_more(struct claim_reader *r, struct claim_message *m)
 {
-    switch (m->kind) {
-    case CLAIM_FAIL:
-    case CLAIM_YES:
-        return true;
-    case CLAIM_ASK:
-    case CLAIM_DUE:
+    if (m->kind == CLAIM_ASK || m->kind == CLAIM_DUE)
         return take_time(&r->rest, &m->seen);
-    case CLAIM_BUSY:
-        return take_u32(&r->rest, CLAIM_WAIT_MAX, &m->wait_ms);
-    }
-    return false;
+    return m->kind != CLAIM_BUSY || take_u32(&r->rest, CLAIM_WAIT_MAX, &m->wait_ms);
 }
 
 bool claim_reader_next(struct claim_reader *r, struct claim_message *m)

@@ -15,7 +15,7 @@ struct claim {
     mono_ms touched;
     bool offered;
     mono_ms failed_at;  /* if offered */
-    uint64_t holder;    /* name_hash(): to whom it is lent, or was last */
+    uint64_t holder;    /* claim_key() of a name: to whom it is lent, or was last */
     uint32_t serial;    /* of its question */
     bool lent;
     mono_ms lent_until; /* if lent */
@@ -60,11 +60,6 @@ size_t claims_count(const struct claims *c)
     return c->by_key.count;
 }
 
-static uint64_t name_hash(struct str name)
-{
-    return claim_key(name);
-}
-
 static bool is_over(const struct claim *k, mono_ms now)
 {
     return now.ms - k->touched.ms >= CLAIM_BOUND_MS;
@@ -101,7 +96,7 @@ static bool is_later(uint32_t a, uint32_t b)
 void claims_failed(struct claims *c, mono_ms now, uint64_t key, struct str holder, uint32_t serial)
 {
     struct claim *k = touch(c, now, key);
-    uint64_t who = name_hash(holder);
+    uint64_t who = claim_key(holder);
     k->offered = true;
     k->failed_at = now;
     if (k->lent && (k->holder != who || is_later(k->serial, serial)))
@@ -119,7 +114,7 @@ bool claims_offered(const struct claims *c, mono_ms now, uint64_t key, int64_t w
 
 bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, int64_t for_ms)
 {
-    uint64_t who = name_hash(m->holder);
+    uint64_t who = claim_key(m->holder);
     const struct claim *before = map64_get(&c->by_key, m->key);
     if (before && !is_over(before, now)) {
         bool is_his = before->holder == who;
@@ -138,7 +133,7 @@ bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, i
 void claims_taken(struct claims *c, mono_ms now, const struct claim_message *m)
 {
     struct claim *k = touch(c, now, m->key);
-    k->holder = name_hash(m->holder);
+    k->holder = claim_key(m->holder);
     k->serial = 0;
     k->seen = WIRE_TIME_ZERO;
     k->lent = true;

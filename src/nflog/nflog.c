@@ -16,6 +16,7 @@
 #include "nflog/claim_message.h"
 #include "wire/pb.h"
 #include "wire/pb_time.h"
+#include "wire/varint.h"
 
 struct place {
     size_t at; /* in places */
@@ -61,9 +62,8 @@ struct parsed {
 
 static bool parse_receiver(struct str message, struct nflog_receiver *r)
 {
-    struct pb_reader reader;
+    struct pb_reader reader = { .rest = message };
     struct pb_field f;
-    pb_reader_init(&reader, message);
     *r = (struct nflog_receiver){ .name = STR_EMPTY, .integration = STR_EMPTY };
     while (pb_next(&reader, &f)) {
         if (f.number == 1 && f.type == PB_LEN)
@@ -78,9 +78,8 @@ static bool parse_receiver(struct str message, struct nflog_receiver *r)
 
 static bool parse_value(struct str message, struct nflog_value *v)
 {
-    struct pb_reader r;
+    struct pb_reader r = { .rest = message };
     struct pb_field f;
-    pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.number == 1 && f.type == PB_LEN) {
             v->kind = NFLOG_STR;
@@ -98,9 +97,8 @@ static bool parse_value(struct str message, struct nflog_value *v)
 
 static bool parse_data(struct str message, struct nflog_value *v)
 {
-    struct pb_reader r;
+    struct pb_reader r = { .rest = message };
     struct pb_field f;
-    pb_reader_init(&r, message);
     *v = (struct nflog_value){ .key = STR_EMPTY, .s = STR_EMPTY };
     bool ok = true;
     while (ok && pb_next(&r, &f)) {
@@ -127,9 +125,8 @@ static bool list_valid(const struct pb_field *f)
 /* Walks the Entry once, checking all that query() will read. */
 static bool parse_body(struct str body, struct nflog_entry *e, bool *has_receiver)
 {
-    struct pb_reader r;
+    struct pb_reader r = { .rest = body };
     struct pb_field f;
-    pb_reader_init(&r, body);
     size_t data_count = 0;
     bool ok = true;
     while (ok && pb_next(&r, &f)) {
@@ -175,65 +172,38 @@ static bool parse_record(struct str record, struct parsed *p, struct err *err)
     return true;
 }
 
-static size_t count_list(struct str body, uint32_t number)
+/* Returns how many numbers the fields `number` hold, packed or not; `into` may be NULL. */
+static size_t walk_list(struct str body, uint32_t number, uint64_t *into)
 {
-    struct pb_reader r;
+    struct pb_reader r = { .rest = body };
     struct pb_field f;
     size_t n = 0;
-    pb_reader_init(&r, body);
+    bool failed = false;
     while (pb_next(&r, &f)) {
         if (f.number != number)
             continue;
-        bool failed = false;
-        uint64_t v;
-        struct str packed = f.bytes;
-        if (f.type == PB_VARINT)
+        if (f.type == PB_VARINT && into)
+            into[n] = f.value;
+        n += f.type == PB_VARINT;
+        while (f.type == PB_LEN && pb_packed_varint(&f.bytes, into ? &into[n] : &f.value, &failed))
             n++;
-        else
-            while (pb_packed_varint(&packed, &v, &failed))
-                n++;
     }
     return n;
 }
 
 static const uint64_t *read_list(struct arena *a, struct str body, uint32_t number, size_t *count)
 {
-    *count = count_list(body, number);
-    uint64_t *list = arena_alloc_array(a, *count, sizeof *list);
-    struct pb_reader r;
-    struct pb_field f;
-    size_t n = 0;
-    pb_reader_init(&r, body);
-    while (pb_next(&r, &f)) {
-        if (f.number != number)
-            continue;
-        bool failed = false;
-        struct str packed = f.bytes;
-        if (f.type == PB_VARINT)
-            list[n++] = f.value;
-        else
-            while (n < *count && pb_packed_varint(&packed, &list[n], &failed))
-                n++;
-    }
-    ASSERT(n == *count);
+    uint64_t *list = arena_alloc_array(a, walk_list(body, number, NULL), sizeof *list);
+    *count = walk_list(body, number, list);
     return list;
 }
 
 static const struct nflog_value *read_data(struct arena *a, struct str body, size_t *count)
 {
-    struct pb_reader r;
-    struct pb_field f;
-    size_t n = 0;
-    pb_reader_init(&r, body);
-    while (pb_next(&r, &f))
-        n += f.number == 8 && f.type == PB_LEN;
-    struct nflog_value *v = arena_alloc_array(a, n, sizeof *v);
+    struct pb_reader r = { .rest = body };
+    struct nflog_value *v = arena_alloc_array(a, pb_count(body, 8), sizeof *v), value;
     *count = 0;
-    pb_reader_init(&r, body);
-    while (pb_next(&r, &f)) {
-        struct nflog_value value;
-        if (f.number != 8 || f.type != PB_LEN || !parse_data(f.bytes, &value))
-            continue;
+    for (struct str message; pb_next_bytes(&r, 8, &message) && parse_data(message, &value);) {
         size_t at = 0; /* a map: the last of equal keys counts */
         while (at < *count && !str_eq(v[at].key, value.key))
             at++;
@@ -250,12 +220,8 @@ static void write_list(struct buf *out, uint32_t number, const uint64_t *v, size
     if (n == 0)
         return;
     size_t mark = pb_begin(out, number);
-    for (size_t i = 0; i < n; i++) {
-        uint64_t x = v[i];
-        for (; x >= 0x80; x >>= 7)
-            buf_byte(out, (char)(x | 0x80));
-        buf_byte(out, (char)x);
-    }
+    for (size_t i = 0; i < n; i++)
+        uvarint_write(out, v[i]);
     pb_end(out, mark);
 }
 
@@ -408,9 +374,8 @@ static bool append_record(struct str record, struct buf *out)
 {
     if (record.n > NFLOG_RECORD_BYTES_MAX) /* N4 */
         return false;
-    size_t mark = pb_begin_delimited(out);
+    uvarint_write(out, record.n);
     buf_str(out, record);
-    pb_end(out, mark);
     return true;
 }
 
@@ -451,8 +416,7 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
     struct wire_time stored;
     if (nflog_timestamp(l, buf_view(&key), &stored) && wire_time_cmp(stored, now) >= 0)
         e.timestamp = wire_time_add_ns(stored, 1);
-    int64_t life_ms, twice_ms;
-    life_ms = l->retention_ms;
+    int64_t life_ms = l->retention_ms, twice_ms;
     if (!__builtin_mul_overflow(repeat_interval_ms, INT64_C(2), &twice_ms) && twice_ms > 0 && twice_ms < life_ms)
         life_ms = twice_ms;
     e.expires_at = wire_time_add_ms(e.timestamp, life_ms);
