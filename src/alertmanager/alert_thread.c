@@ -479,7 +479,7 @@ void alert_thread_result(struct alert_thread *t, struct notify_result *r)
     m->result.data = NULL;
     m->result.error = r->error.n ? arena_str(&m->arena, r->error) : STR_EMPTY; /* thousands may wait, mostly with nothing to tell */
     if (r->data_count) {
-        struct receiver_value *data = arena_alloc_array(&m->arena, r->data_count, sizeof *data);
+        struct nflog_value *data = arena_alloc_array(&m->arena, r->data_count, sizeof *data);
         for (size_t i = 0; i < r->data_count; i++) {
             data[i] = r->data[i];
             data[i].key = arena_str(&m->arena, data[i].key);

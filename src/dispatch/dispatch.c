@@ -61,10 +61,8 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
     d->wall_ahead_ms = INT64_MAX / 2; /* no step yet */
     arena_init(&d->scratch, ARENA_NO_LIMIT);
     d->pool = dispatch_view_pool_new();
-    if (options->group_keys_in_metrics)
-        metric_stats_init(dispatch_metrics_keyed, dispatch_metrics_keyed_count, &d->stats);
-    else
-        metric_stats_init(dispatch_metrics, dispatch_metrics_count, &d->stats);
+    metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
+                      dispatch_metrics_count, &d->stats);
     alert_store_on_end(alerts, ALERT_MEMO_DISPATCH, dispatch_group_memo_end, NULL);
     return d;
 }
@@ -155,10 +153,8 @@ void dispatch_free(struct dispatch *d)
     arena_deinit(&d->scratch);
     buf_deinit(&d->text);
     buf_deinit(&d->timer_news);
-    if (d->options.group_keys_in_metrics)
-        metric_stats_deinit(dispatch_metrics_keyed, dispatch_metrics_keyed_count, &d->stats);
-    else
-        metric_stats_deinit(dispatch_metrics, dispatch_metrics_count, &d->stats);
+    metric_stats_deinit(d->options.group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
+                        dispatch_metrics_count, &d->stats);
     mem_free(d);
 }
 
@@ -204,13 +200,6 @@ static enum alert_change take_alert(struct dispatch *d, struct dispatch_alert *a
     return alert_store_merge_times(d->alerts, d->wall, a->times.fp, a->times.ends_at, a->times.updated_at, &a->slot);
 }
 
-static void refuse_alert(struct notify_out *out)
-{
-    struct notify_effect *e = notify_out_add(out, NOTIFY_NOTICE);
-    e->notice.kind = NOTIFY_NOTICE_ALERT_REFUSED;
-    e->notice.err = STR("alert limit reached");
-}
-
 static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bool from_peer, struct notify_out *out)
 {
     struct stopwatch watch = stopwatch_start();
@@ -218,7 +207,8 @@ static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bo
         v[i].slot = NULL;
         v[i].change = take_alert(d, &v[i], from_peer);
         if (v[i].change == ALERT_REFUSED)
-            refuse_alert(out);
+            notify_out_add(out, NOTIFY_NOTICE)->notice =
+                (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REFUSED, .err = STR("alert limit reached") };
         if (v[i].change == ALERT_NEW)
             events_alert_created(d->options.events, d->wall, v[i].slot->value, v[i].slot->ends_at);
         if (!v[i].slot || v[i].change == ALERT_OLDER || d->phase == PHASE_IDLE || d->phase == PHASE_STOPPED)
@@ -312,10 +302,8 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
             on_config(d, ev->config, out);
         break;
     case DISPATCH_ALERTS:
-        on_alerts(d, ev->alerts, ev->alerts_count, false, out);
-        break;
     case DISPATCH_PEER_ALERTS:
-        on_alerts(d, ev->alerts, ev->alerts_count, true, out);
+        on_alerts(d, ev->alerts, ev->alerts_count, ev->kind == DISPATCH_PEER_ALERTS, out);
         break;
     case DISPATCH_PEERS:
         d->settled = ev->settled;

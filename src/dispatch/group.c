@@ -120,6 +120,14 @@ static void tell_timer(struct dispatch *d, const struct group *g, bool gone)
     alert_snapshot_add(&d->timer_news, buf_view(&d->text));
 }
 
+/* A copy at *text, which moves on. */
+static struct str put_text(char **text, struct str s)
+{
+    memcpy(*text, s.p, s.n);
+    *text += s.n;
+    return str_of(*text - s.n, s.n);
+}
+
 static struct group_head *head_new(struct labels labels, struct str key)
 {
     size_t bytes = key.n;
@@ -129,17 +137,11 @@ static struct group_head *head_new(struct labels labels, struct str key)
     struct label *v = (struct label *)(void *)(h + 1);
     char *text = (char *)(v + labels.n);
     for (size_t i = 0; i < labels.n; i++) {
-        struct str *parts[] = { &v[i].name, &v[i].value };
-        const struct str from[] = { labels.v[i].name, labels.v[i].value };
-        for (size_t k = 0; k < 2; k++) {
-            *parts[k] = str_of(text, from[k].n);
-            memcpy(text, from[k].p, from[k].n);
-            text += from[k].n;
-        }
+        v[i].name = put_text(&text, labels.v[i].name);
+        v[i].value = put_text(&text, labels.v[i].value);
     }
-    memcpy(text, key.p, key.n);
     h->labels = (struct labels){ v, labels.n };
-    h->key = str_of(text, key.n);
+    h->key = put_text(&text, key);
     atomic_init(&h->refs, 1);
     return h;
 }
@@ -173,19 +175,6 @@ static struct group *group_new(struct dispatch *d, const struct route *r, finger
     return g;
 }
 
-static void unqueue(struct dispatch *d, struct group *g)
-{
-    if (!g->queued)
-        return;
-    struct group *before = NULL;
-    for (struct group *at = d->due_first; at != g; at = at->next_due)
-        before = at;
-    *(before ? &before->next_due : &d->due_first) = g->next_due;
-    if (d->due_last == g)
-        d->due_last = before;
-    g->queued = false;
-}
-
 static void group_free(struct group *g)
 {
     ASSERT(!g->flush && !g->queued && !timer_is_armed(&g->timer));
@@ -201,7 +190,6 @@ static void group_end(struct dispatch *d, struct group *g)
     ASSERT(g->members.count == 0); /* G4 */
     tell_timer(d, g, true);
     timer_disarm(&d->timers, &g->timer);
-    unqueue(d, g);
     const struct group *listed = map64_remove(&d->by_route[g->route->index], g->fp);
     ASSERT(listed == g && d->groups[g->at] == g); /* G1 */
     struct group *last = d->groups[--d->groups_count];
@@ -350,7 +338,6 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
         .receivers = d->config.receivers,
         .receiver = r->receiver_index,
         .group_key = g->head->key,
-        .route_id = r->id,
         .group_labels = g->head->labels,
         .route_labels = r->labels,
         .matchers = &r->matchers,
@@ -380,11 +367,8 @@ static void set_muted_by(struct dispatch *d, struct group *g, const struct str *
         bytes += names[i].n;
     g->muted_by = mem_alloc(n * sizeof *names + bytes);
     char *text = (char *)(g->muted_by + n);
-    for (size_t i = 0; i < n; i++) {
-        memcpy(text, names[i].p, names[i].n);
-        g->muted_by[i] = str_of(text, names[i].n);
-        text += names[i].n;
-    }
+    for (size_t i = 0; i < n; i++)
+        g->muted_by[i] = put_text(&text, names[i]);
 }
 
 void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f)

@@ -124,31 +124,19 @@ static void set_matchers(struct compiler *c, struct route_node *node, const stru
     node->regexes = regexes;
 }
 
-static struct str text_done(struct compiler *c)
-{
-    struct str s = arena_str(&c->tree->arena, buf_view(&c->text));
-    buf_reset(&c->text);
-    return s;
-}
-
 static void set_names(struct compiler *c, struct route *r, size_t sibling)
 {
-    if (r->parent) {
-        buf_str(&c->text, r->parent->key);
-        buf_byte(&c->text, '/');
-    }
+    struct arena *a = &c->tree->arena;
+    buf_reset(&c->text);
     matchers_write(&c->text, &r->matchers);
-    r->key = text_done(c);
+    const struct str own = buf_view(&c->text);
     if (!r->parent) {
-        r->id = r->key;
+        r->id = r->key = arena_str(a, own);
         return;
     }
-    buf_str(&c->text, r->parent->id);
-    buf_byte(&c->text, '/');
-    matchers_write(&c->text, &r->matchers);
-    buf_byte(&c->text, '/');
-    buf_u64(&c->text, sibling);
-    r->id = text_done(c);
+    r->key = arena_concat(a, (const struct str[]){ r->parent->key, STR("/"), own }, 3);
+    buf_printf(&c->text, "/%zu", sibling);
+    r->id = arena_concat(a, (const struct str[]){ r->parent->id, STR("/"), buf_view(&c->text) }, 3);
 }
 
 static void inherit(struct route *r, const struct route *parent)
@@ -216,10 +204,8 @@ static void index_children(struct compiler *c, struct route_node *node)
             continue;
         }
         refs[x->refs_count++] = (struct child_ref){ route_child_hash(m->name, m->value), child };
-        if (!map_get(&seen, m->name)) {
-            map_put(&seen, m->name, node);
+        if (!map_put(&seen, m->name, node))
             names[x->names_count++] = m->name;
-        }
     }
     map_deinit(&seen);
     qsort(refs, x->refs_count, sizeof *refs, compare_refs);
@@ -304,8 +290,7 @@ void route_tree_release(struct route_tree *t)
         return;
     for (size_t i = 0; i < t->n; i++)
         for (size_t k = 0; k < t->v[i].route.matchers.n; k++)
-            if (t->v[i].route.matchers.v[k].re)
-                regex_release(t->v[i].route.matchers.v[k].re);
+            regex_release(t->v[i].route.matchers.v[k].re);
     mem_free(t->v);
     arena_deinit(&t->arena);
     mem_free(t);

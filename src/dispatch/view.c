@@ -30,7 +30,6 @@ struct view_cache { /* a view, with what only this file knows of it */
     struct row_block *rows;
     size_t retained;           /* rows that hold a reference of their alert */
     struct group_head **heads;
-    size_t heads_count;
     struct router *router;
     struct view_pool *pool;
     uint64_t alerts_version, silences_version, groups_version;
@@ -66,16 +65,6 @@ void dispatch_view_pool_release(struct view_pool *p)
     mem_free(p);
 }
 
-static void pool_give(struct view_pool *p, struct row_block *rows)
-{
-    mem_free(atomic_exchange(&p->spare, rows));
-}
-
-static size_t block_bytes(size_t capacity)
-{
-    return sizeof(struct row_block) + capacity * sizeof(struct dispatch_alert_row);
-}
-
 /* Room for count rows; what is in the first ones stays if the block is kept. */
 static void reserve_rows(struct view_cache *c, size_t count)
 {
@@ -83,7 +72,7 @@ static void reserve_rows(struct view_cache *c, size_t count)
         c->rows = atomic_exchange(&c->pool->spare, NULL);
     if (!c->rows || c->rows->capacity < count) {
         size_t capacity = count + count / 8 + 64;
-        c->rows = mem_realloc(c->rows, block_bytes(capacity));
+        c->rows = mem_realloc(c->rows, sizeof *c->rows + capacity * sizeof *c->rows->v);
         c->rows->capacity = capacity;
     }
     c->view.alerts = c->rows->v;
@@ -161,12 +150,11 @@ static void set_alerts(struct maker *m)
 
 static void release_groups(struct view_cache *c)
 {
-    for (size_t i = 0; i < c->heads_count; i++)
+    for (size_t i = 0; i < c->view.groups_count; i++)
         dispatch_group_head_release(c->heads[i]);
     mem_free(c->heads);
     mem_free(c->view.groups);
     c->heads = NULL;
-    c->heads_count = 0;
     c->view.groups = NULL;
     c->view.groups_count = 0;
 }
@@ -200,7 +188,7 @@ static void set_groups(struct maker *m)
     struct view_cache *c = m->c;
     c->view.groups = mem_alloc_array(d->groups_count, sizeof *c->view.groups);
     c->heads = mem_alloc_array(d->groups_count, sizeof(struct group_head *));
-    c->view.groups_count = c->heads_count = d->groups_count;
+    c->view.groups_count = d->groups_count;
     for (size_t i = 0; i < d->groups_count; i++)
         set_group(m, i, d->groups[i]);
 }
@@ -289,7 +277,7 @@ void dispatch_view_release(struct dispatch_view *v)
     release_groups(c);
     release_config(c);
     arena_deinit(&v->arena);
-    pool_give(c->pool, c->rows);
+    mem_free(atomic_exchange(&c->pool->spare, c->rows));
     dispatch_view_pool_release(c->pool);
     mem_free(c);
 }

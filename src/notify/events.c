@@ -63,18 +63,6 @@ static void number(struct json_writer *w, const char *key, uint64_t v)
     digits(w, v);
 }
 
-static void object(struct json_writer *w, const char *key)
-{
-    jw_key(w, str_c(key));
-    jw_object(w);
-}
-
-static void array(struct json_writer *w, const char *key)
-{
-    jw_key(w, str_c(key));
-    jw_array(w);
-}
-
 static void pair(struct json_writer *w, struct label l)
 {
     jw_object(w);
@@ -87,10 +75,10 @@ static void walk(struct json_writer *w, const char *key, struct alert_walk at)
 {
     struct label l;
     bool any = false;
-    object(w, key);
+    jw_key_object(w, str_c(key));
     while (alert_walk_next(&at, &l)) {
         if (!any)
-            array(w, "labels");
+            jw_key_array(w, STR("labels"));
         any = true;
         pair(w, l);
     }
@@ -101,9 +89,9 @@ static void walk(struct json_writer *w, const char *key, struct alert_walk at)
 
 static void labels(struct json_writer *w, const char *key, struct labels ls)
 {
-    object(w, key);
+    jw_key_object(w, str_c(key));
     if (ls.n)
-        array(w, "labels");
+        jw_key_array(w, STR("labels"));
     for (size_t i = 0; i < ls.n; i++)
         pair(w, ls.v[i]);
     if (ls.n)
@@ -118,7 +106,7 @@ static void matchers(struct json_writer *w, const char *key, const struct matche
     struct buf rendered = { 0 };
     if (!ms || ms->n == 0)
         return;
-    array(w, key);
+    jw_key_array(w, str_c(key));
     for (size_t i = 0; i < ms->n; i++) {
         buf_reset(&rendered);
         matcher_write(&rendered, &ms->v[i]);
@@ -135,17 +123,15 @@ static void matchers(struct json_writer *w, const char *key, const struct matche
 
 static void alert(struct json_writer *w, const char *key, const struct alert *a, struct wire_time ends_at, bool resolved)
 {
-    object(w, key);
+    jw_key_object(w, str_c(key));
     number(w, "fingerprint", a->fp);
     text(w, "name", alert_label_value(a, STR("alertname")));
     walk(w, "labels", alert_walk_labels(a));
     walk(w, "annotations", alert_walk_annotations(a));
     jw_time(w, STR("startsAt"), a->starts_at);
     jw_time(w, STR("endsAt"), ends_at);
-    if (resolved) {
-        jw_key(w, STR("resolved"));
-        jw_bool(w, true);
-    }
+    if (resolved)
+        jw_kv_bool(w, STR("resolved"), true);
     jw_object_end(w);
 }
 
@@ -153,7 +139,7 @@ static void hashes(struct json_writer *w, const char *key, const uint64_t *v, si
 {
     if (n == 0)
         return;
-    array(w, key);
+    jw_key_array(w, str_c(key));
     for (size_t i = 0; i < n; i++) {
         jw_object(w);
         number(w, "hash", v[i]);
@@ -166,7 +152,7 @@ static void group(struct json_writer *w, const struct event_group *g)
 {
     struct buf id = { 0 };
     hash_sha256_hex(g->key, &id);
-    object(w, "groupInfo");
+    jw_key_object(w, STR("groupInfo"));
     text(w, "groupKey", g->key);
     labels(w, "groupLabels", g->labels);
     text(w, "groupId", buf_view(&id));
@@ -178,7 +164,7 @@ static void group(struct json_writer *w, const struct event_group *g)
 
 static void silence(struct json_writer *w, const struct silence *s)
 {
-    object(w, "silence");
+    jw_key_object(w, STR("silence"));
     text(w, "id", s->id);
     if (s->sets_count)
         matchers(w, "matchers", &s->sets[0]);
@@ -189,7 +175,7 @@ static void silence(struct json_writer *w, const struct silence *s)
     jw_time(w, STR("updatedAt"), s->updated_at);
     text(w, "createdBy", s->created_by);
     text(w, "comment", s->comment);
-    array(w, "matcherSets");
+    jw_key_array(w, STR("matcherSets"));
     for (size_t i = 0; i < s->sets_count; i++) {
         jw_object(w);
         matchers(w, "matchers", &s->sets[i]);
@@ -201,7 +187,7 @@ static void silence(struct json_writer *w, const struct silence *s)
 
 static void muted(struct json_writer *w, const struct alert *a)
 {
-    object(w, "mutedAlert");
+    jw_key_object(w, STR("mutedAlert"));
     walk(w, "labels", alert_walk_labels(a));
     number(w, "fingerprint", a->fp);
     jw_object_end(w);
@@ -224,8 +210,8 @@ static struct line begin(struct event_lines *ev, struct wire_time now, enum even
     jw_object(&l.w);
     jw_time(&l.w, STR("@timestamp"), now);
     text(&l.w, "instance", ev->instance);
-    object(&l.w, "data");
-    object(&l.w, types[type].field);
+    jw_key_object(&l.w, STR("data"));
+    jw_key_object(&l.w, str_c(types[type].field));
     return l;
 }
 
@@ -233,10 +219,8 @@ static void end(struct event_lines *ev, struct line *l)
 {
     jw_object_end(&l->w);
     jw_object_end(&l->w);
-    if (ev->position) {
-        jw_key(&l->w, STR("clusterPosition"));
-        jw_u64(&l->w, ev->position);
-    }
+    if (ev->position)
+        jw_kv_u64(&l->w, STR("clusterPosition"), ev->position);
     jw_object_end(&l->w);
     buf_byte(&ev->lines, '\n');
     put_be32((uint8_t *)ev->lines.p + l->at + 1, u32_from_size(ev->lines.n - l->at - HEAD_BYTES));
@@ -273,7 +257,7 @@ static void grouped(struct event_lines *ev, struct wire_time now, enum event_typ
                     const struct alert *a, struct wire_time ends_at)
 {
     struct line l = begin(ev, now, type);
-    object(&l.w, "alert");
+    jw_key_object(&l.w, STR("alert"));
     number(&l.w, "hash", a->nflog_hash);
     alert(&l.w, "details", a, ends_at, type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
     jw_object_end(&l.w);
@@ -295,25 +279,16 @@ void events_alert_resolved(struct event_lines *ev, struct wire_time now, const s
         grouped(ev, now, EVENT_ALERT_RESOLVED, g, a, ends_at);
 }
 
-static const char *reason_name(enum notify_reason r)
-{
-    switch (r) {
-    case NOTIFY_REASON_FIRST:
-        return "NOTIFY_REASON_FIRST_NOTIFICATION";
-    case NOTIFY_REASON_NEW_ALERTS:
-        return "NOTIFY_REASON_NEW_ALERTS_IN_GROUP";
-    case NOTIFY_REASON_SOME_RESOLVED:
-        return "NOTIFY_REASON_NEW_RESOLVED_ALERTS";
-    case NOTIFY_REASON_ALL_RESOLVED:
-        return "NOTIFY_REASON_ALL_ALERTS_RESOLVED";
-    case NOTIFY_REASON_REPEAT:
-        return "NOTIFY_REASON_REPEAT_INTERVAL_ELAPSED";
-    case NOTIFY_REASON_NONE:
-    case NOTIFY_REASON_UNKNOWN:
-        break;
-    }
-    return ""; /* left out, as the unspecified one is */
-}
+/* An empty one is left out, as the unspecified one is. */
+static const char *const reasons[] = {
+    [NOTIFY_REASON_FIRST] = "NOTIFY_REASON_FIRST_NOTIFICATION",
+    [NOTIFY_REASON_NEW_ALERTS] = "NOTIFY_REASON_NEW_ALERTS_IN_GROUP",
+    [NOTIFY_REASON_SOME_RESOLVED] = "NOTIFY_REASON_NEW_RESOLVED_ALERTS",
+    [NOTIFY_REASON_ALL_RESOLVED] = "NOTIFY_REASON_ALL_ALERTS_RESOLVED",
+    [NOTIFY_REASON_REPEAT] = "NOTIFY_REASON_REPEAT_INTERVAL_ELAPSED",
+    [NOTIFY_REASON_NONE] = "",
+    [NOTIFY_REASON_UNKNOWN] = "",
+};
 
 void events_notification(struct event_lines *ev, struct wire_time now, const struct event_told *told)
 {
@@ -321,7 +296,7 @@ void events_notification(struct event_lines *ev, struct wire_time now, const str
         return;
     struct line l = begin(ev, now, EVENT_NOTIFICATION);
     struct buf interval = { 0 };
-    array(&l.w, "alerts");
+    jw_key_array(&l.w, STR("alerts"));
     for (size_t i = 0; i < told->n->alerts_count; i++) {
         const struct notification_alert *a = &told->n->alerts[i];
         jw_object(&l.w);
@@ -339,9 +314,9 @@ void events_notification(struct event_lines *ev, struct wire_time now, const str
         buf_printf(&interval, ".%03lld", (long long)(told->repeat_interval_ms % 1000));
     buf_byte(&interval, 's');
     text(&l.w, "repeatInterval", buf_view(&interval));
-    text(&l.w, "reason", str_c(reason_name(told->n->reason)));
+    text(&l.w, "reason", str_c(reasons[told->n->reason]));
     number(&l.w, "flushId", told->flush);
-    object(&l.w, "integration");
+    jw_key_object(&l.w, STR("integration"));
     text(&l.w, "name", str_c(told->integration));
     number(&l.w, "index", told->index);
     jw_object_end(&l.w);
@@ -374,12 +349,12 @@ void events_inhibition_muted(struct event_lines *ev, struct wire_time now, const
     if (!ev)
         return;
     struct line l = begin(ev, now, EVENT_INHIBITION_MUTED);
-    array(&l.w, "inhibitRules");
+    jw_key_array(&l.w, STR("inhibitRules"));
     jw_object(&l.w);
     matchers(&l.w, "sourceMatchers", &rule->source);
     matchers(&l.w, "targetMatchers", &rule->target);
     if (rule->equal_count)
-        array(&l.w, "equalLabels");
+        jw_key_array(&l.w, STR("equalLabels"));
     for (size_t i = 0; i < rule->equal_count; i++)
         jw_str(&l.w, rule->equal[i]);
     if (rule->equal_count)
@@ -388,7 +363,7 @@ void events_inhibition_muted(struct event_lines *ev, struct wire_time now, const
     jw_object_end(&l.w);
     jw_array_end(&l.w);
     muted(&l.w, a);
-    array(&l.w, "inhibitingFingerprints");
+    jw_key_array(&l.w, STR("inhibitingFingerprints"));
     digits(&l.w, by);
     jw_array_end(&l.w);
     end(ev, &l);

@@ -53,29 +53,22 @@ static const struct str reasons[SEND_REASONS] = {
     [SEND_REASON_RATE_LIMITED] = STR_INIT("rateLimited"),
 };
 
-/* Label values of one integration; the last one is free for the reason. */
-static void label_values(const struct notifier *nt, struct str name, struct str receiver, struct str out[3],
-                         size_t *count)
+/* Label values are integration and receiver: a vector takes as many as it has labels. The reason follows the last of them. */
+static struct counter *failures(struct notifier *nt, struct str name, struct str receiver, size_t reason)
 {
-    *count = 0;
-    out[(*count)++] = name;
-    if (nt->options.receiver_names_in_metrics)
-        out[(*count)++] = receiver;
+    const struct str v[] = { name, nt->options.receiver_names_in_metrics ? receiver : reasons[reason], reasons[reason] };
+    return metric_vec_counter(nt->stats.failed, v);
 }
 
 static void create(struct notifier *nt, struct str name, struct str receiver)
 {
-    struct str v[3];
-    size_t n;
-    label_values(nt, name, receiver, v, &n);
+    const struct str v[] = { name, receiver };
     metric_vec_counter(nt->stats.notifications, v);
     metric_vec_counter(nt->stats.requests, v);
     metric_vec_counter(nt->stats.requests_failed, v);
     metric_vec_histogram(nt->stats.latency, v);
-    for (size_t i = 0; i < SEND_REASONS; i++) {
-        v[n] = reasons[i];
-        metric_vec_counter(nt->stats.failed, v);
-    }
+    for (size_t i = 0; i < SEND_REASONS; i++)
+        failures(nt, name, receiver, i);
 }
 
 void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers)
@@ -106,26 +99,18 @@ void notifier_configure(struct notifier *nt, const struct notify_receivers *rece
 
 void notify_count_notification(struct notifier *nt, const struct run *r)
 {
-    struct str v[3];
-    size_t n;
-    label_values(nt, str_c(r->integration->name), r->flush->receiver->name, v, &n);
+    const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.notifications, v), 1);
 }
 
 void notify_count_failed(struct notifier *nt, const struct run *r, enum send_reason reason)
 {
-    struct str v[3];
-    size_t n;
-    label_values(nt, str_c(r->integration->name), r->flush->receiver->name, v, &n);
-    v[n] = reasons[reason];
-    counter_add(metric_vec_counter(nt->stats.failed, v), 1);
+    counter_add(failures(nt, str_c(r->integration->name), r->flush->receiver->name, reason), 1);
 }
 
 void notify_count_attempt(struct notifier *nt, const struct run *r, const struct notify_result *res)
 {
-    struct str v[3];
-    size_t n;
-    label_values(nt, str_c(r->integration->name), r->flush->receiver->name, v, &n);
+    const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.requests, v), res->requests ? res->requests : 1);
     if (res->verdict != SEND_DONE)
         counter_add(metric_vec_counter(nt->stats.requests_failed, v), 1);

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/str.h"
 #include "model/labels.h"
+#include "nflog/nflog.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -33,16 +34,6 @@ struct notification_alert {
     bool resolved;             /* at flush time */
 };
 
-/* One key of the nflog's receiver data. */
-enum receiver_value_kind { RECEIVER_VALUE_STR, RECEIVER_VALUE_INT, RECEIVER_VALUE_DOUBLE };
-struct receiver_value {
-    struct str key;
-    enum receiver_value_kind kind;
-    struct str s;
-    int64_t i;
-    double d;
-};
-
 struct notification {
     atomic_uint refs;
     atomic_bool begun;  /* the sender has taken it out of its line: the one thing that changes */
@@ -56,7 +47,7 @@ struct notification {
     enum notify_reason reason;
     struct str external_url;
     struct wire_time now; /* the tick */
-    const struct receiver_value *data; /* of the nflog entry, or empty */
+    const struct nflog_value *data; /* of the nflog entry, or empty */
     size_t data_count;
 };
 struct notification *notification_new(void); /* empty, one reference; the maker fills it before sharing */

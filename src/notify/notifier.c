@@ -110,19 +110,6 @@ void notify_work_push(struct work_queue *q, struct work *w)
     q->last = w;
 }
 
-static struct work *work_pop(struct work_queue *q)
-{
-    struct work *w = q->first;
-    if (!w)
-        return NULL;
-    q->first = w->next;
-    if (!q->first)
-        q->last = NULL;
-    w->queued = false;
-    w->next = NULL;
-    return w;
-}
-
 static void work_remove(struct work_queue *q, struct work *w)
 {
     if (!w->queued)
@@ -137,9 +124,31 @@ static void work_remove(struct work_queue *q, struct work *w)
     w->next = NULL;
 }
 
+static struct work *work_pop(struct work_queue *q)
+{
+    struct work *w = q->first;
+    if (w)
+        work_remove(q, w);
+    return w;
+}
+
 /* ---- Life cycle ---- */
 
-static void log_merged(void *arg, struct str key);
+/* A peer's entry was taken into the log. */
+static void log_merged(void *arg, struct str key)
+{
+    struct notifier *nt = arg;
+    uint64_t claim = claim_key(key);
+    claims_logged(nt->claims, claim, notify_entry_time(nt, key));
+    for (struct run *t = map64_get(&nt->by_claim, claim); t; t = t->same) {
+        t->undecided = true;
+        t->serial = 0; /* what was asked or allowed was another thing to say */
+        t->go_until = (mono_ms){ 0 };
+        if (t->overdue && t->attempt)
+            notify_work_push(&nt->runs, &t->work);
+    }
+    notify_wake_twins(nt, claim);
+}
 
 struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts,
                               struct silencer *silencer, struct nflog *log, struct rng *rng)
@@ -155,10 +164,8 @@ struct notifier *notifier_new(const struct notify_options *options, struct alert
     nt->alone = true;
     nt->done_last = &nt->done;
     arena_init(&nt->scratch, ARENA_NO_LIMIT);
-    if (options->receiver_names_in_metrics)
-        metric_stats_init(notify_metrics_named, notify_metrics_named_count, &nt->stats);
-    else
-        metric_stats_init(notify_metrics, notify_metrics_count, &nt->stats);
+    metric_stats_init(nt->options.receiver_names_in_metrics ? notify_metrics_named : notify_metrics,
+                      notify_metrics_count, &nt->stats);
     return nt;
 }
 
@@ -233,10 +240,8 @@ void notifier_free(struct notifier *nt)
     timer_heap_deinit(&nt->flush_timers);
     arena_deinit(&nt->scratch);
     buf_deinit(&nt->text);
-    if (nt->options.receiver_names_in_metrics)
-        metric_stats_deinit(notify_metrics_named, notify_metrics_named_count, &nt->stats);
-    else
-        metric_stats_deinit(notify_metrics, notify_metrics_count, &nt->stats);
+    metric_stats_deinit(nt->options.receiver_names_in_metrics ? notify_metrics_named : notify_metrics,
+                        notify_metrics_count, &nt->stats);
     mem_free(nt);
 }
 
@@ -348,36 +353,25 @@ static void run_step(struct stage_call *c, struct run *r)
         return;
     }
     timer_disarm(&c->nt->run_timers, &r->timer);
-    if (!mono_before(c->now, f->deadline) && r->stage < notify_stage_record()) {
+    if (!mono_before(c->now, f->deadline) && r->stage < AT_RECORD) {
         run_cancelled(c, r, SEND_REASON_DEADLINE);
         return;
     }
-    if (c->nt->held && r->stage < notify_stage_record()) {
-        r->stage = notify_stage_wait(); /* woken by notifier_hold() */
+    if (c->nt->held && r->stage < AT_RECORD) {
+        r->stage = AT_WAIT; /* woken by notifier_hold() */
         timer_arm(&c->nt->run_timers, &r->timer, f->deadline);
         return;
     }
-    while (r->stage < notify_stages_count) {
+    enum stage_result res = STAGE_PASS;
+    while (res == STAGE_PASS && r->stage < STAGES) {
         arena_reset(&c->nt->scratch);
-        enum stage_result res = notify_stages[r->stage].run(c, r);
-        switch (res) {
-        case STAGE_PASS:
-            r->stage++;
-            continue;
-        case STAGE_END:
-            run_over(c, r, true);
-            return;
-        case STAGE_WAIT:
-            return;
-        case STAGE_MORE:
-            notify_work_push(&c->nt->runs, &r->work);
-            return;
-        case STAGE_FAIL:
-            run_over(c, r, false);
-            return;
-        }
+        res = notify_stages[r->stage].run(c, r);
+        r->stage += res == STAGE_PASS;
     }
-    run_over(c, r, true);
+    if (res == STAGE_MORE)
+        notify_work_push(&c->nt->runs, &r->work);
+    else if (res != STAGE_WAIT)
+        run_over(c, r, res != STAGE_FAIL);
 }
 
 static void make_runs(struct notify_flush *f)
@@ -417,28 +411,16 @@ static void flush_step(struct stage_call *c, struct notify_flush *f)
     if (!f->begun)
         notify_notice(c->out, NOTIFY_NOTICE_FLUSHING, f, NULL, STR_EMPTY);
     f->begun = true;
-    while (notify_stages[f->stage].flush) {
+    for (; f->stage < AT_WAIT; f->stage++, f->cursor = 0) {
         arena_reset(&c->nt->scratch);
         enum stage_result res = notify_stages[f->stage].flush(c, f);
-        switch (res) {
-        case STAGE_PASS:
-            f->stage++;
-            f->cursor = 0;
-            continue;
-        case STAGE_END:
-            flush_over(f, true);
-            return;
-        case STAGE_WAIT:
-            return;
-        case STAGE_MORE:
+        if (res == STAGE_MORE)
             notify_work_push(&c->nt->flushes, &f->work);
+        else if (res == STAGE_END || res == STAGE_FAIL)
+            flush_over(f, res == STAGE_END);
+        if (res != STAGE_PASS)
             return;
-        case STAGE_FAIL:
-            flush_over(f, false);
-            return;
-        }
     }
-    ASSERT(f->stage == notify_stage_wait());
     timer_disarm(&c->nt->flush_timers, &f->timer); /* from here on each run minds the deadline */
     if (f->receiver->n == 0)
         flush_over(f, true);
@@ -460,7 +442,6 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now, const stru
     f->receivers = notify_receivers_retain(spec->receivers);
     f->receiver = &spec->receivers->v[spec->receiver];
     f->group_key = arena_str(&f->arena, spec->group_key);
-    f->route_id = arena_str(&f->arena, spec->route_id);
     f->group_labels = labels_copy(&f->arena, spec->group_labels);
     f->route_labels = labels_copy(&f->arena, spec->route_labels);
     f->matchers = spec->matchers;
@@ -469,7 +450,6 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now, const stru
     f->mute = spec->mute;
     f->mute_count = spec->mute_count;
     f->repeat_interval_ms = spec->repeat_interval_ms;
-    f->timeout_ms = spec->timeout_ms;
     f->tick = spec->tick;
     f->taken = spec->taken;
     f->deadline = mono_add(now, spec->timeout_ms + notify_turns_ms(nt, nt->members.self));
@@ -529,12 +509,8 @@ void notifier_cancel_all(struct notifier *nt, struct notify_out *out)
 struct notify_flush *notifier_done(struct notifier *nt)
 {
     struct notify_flush *f = nt->done;
-    if (!f)
-        return NULL;
-    nt->done = f->next_done;
-    if (!nt->done)
-        nt->done_last = &nt->done;
-    f->next_done = NULL;
+    if (f)
+        done_remove(nt, f);
     return f;
 }
 
@@ -681,19 +657,6 @@ void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
         wake_all(nt);
 }
 
-static void copy_result_data(struct run *r, const struct notify_result *res)
-{
-    struct arena *a = &r->flush->arena;
-    struct receiver_value *v = arena_alloc_array(a, res->data_count, sizeof *v);
-    for (size_t i = 0; i < res->data_count; i++) {
-        v[i] = res->data[i];
-        v[i].key = arena_str(a, res->data[i].key);
-        v[i].s = arena_str(a, res->data[i].s);
-    }
-    r->data = v;
-    r->data_count = res->data_count;
-}
-
 /* The next attempt is due a jittered interval after this one began, or when the integration recovers. */
 static void back_off(struct notifier *nt, struct run *r)
 {
@@ -726,7 +689,7 @@ static void try_again(struct stage_call *c, struct run *r, const struct notify_r
     buf_reset(&r->last_error);
     buf_str(&r->last_error, res->error);
     r->reason = res->reason;
-    r->stage = notify_stage_wait();
+    r->stage = AT_WAIT;
     notify_work_push(&c->nt->runs, &r->work);
 }
 
@@ -792,46 +755,23 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, co
     r->attempt = 0;
     gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     notify_count_attempt(nt, r, res);
-    if (r->called_off && res->verdict != SEND_DONE) {
-        run_over(&c, r, true);
-        notify_wake_twins(nt, claim);
-        return;
-    }
-    switch (res->verdict) {
-    case SEND_DONE:
-        copy_result_data(r, res);
+    if (res->verdict == SEND_DONE) {
+        r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
+        r->data_count = res->data_count;
         notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush, r, STR_EMPTY);
         out->v[out->n - 1].notice.seconds = res->seconds;
         if (nt->options.events)
             tell_event(nt, wall, r);
         if (!r->flush->abandoned)
             notify_outage_succeeded(nt, now, r);
-        r->stage = notify_stage_record();
+        r->stage = AT_RECORD;
         run_step(&c, r);
-        break;
-    case SEND_REQUEST: /* no verdict of an attempt */
-    case SEND_RETRY:
-        result_retry(&c, r, res);
-        break;
-    case SEND_FAIL:
+    } else if (r->called_off) {
+        run_over(&c, r, true);
+    } else if (res->verdict == SEND_FAIL) {
         result_fail(&c, r, res);
-        break;
-    }
-    notify_wake_twins(nt, claim);
-}
-
-/* A peer's entry was taken into the log. */
-static void log_merged(void *arg, struct str key)
-{
-    struct notifier *nt = arg;
-    uint64_t claim = claim_key(key);
-    claims_logged(nt->claims, claim, notify_entry_time(nt, key));
-    for (struct run *t = map64_get(&nt->by_claim, claim); t; t = t->same) {
-        t->undecided = true;
-        t->serial = 0; /* what was asked or allowed was another thing to say */
-        t->go_until = (mono_ms){ 0 };
-        if (t->overdue && t->attempt)
-            notify_work_push(&nt->runs, &t->work);
+    } else {
+        result_retry(&c, r, res);
     }
     notify_wake_twins(nt, claim);
 }

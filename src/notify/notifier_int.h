@@ -85,7 +85,7 @@ struct run {
     struct notification *n;
     struct wire_time n_entry; /* timestamp of the entry that n was made for */
     size_t built;             /* how many of the flush's alerts have been looked at for n */
-    const struct receiver_value *data; /* what the attempt left for the entry: in the flush's arena */
+    const struct nflog_value *data; /* what the attempt left for the entry: in the flush's arena */
     size_t data_count;
 };
 
@@ -100,12 +100,12 @@ struct notify_flush {
     struct notify_receivers *receivers;
     const struct notify_receiver *receiver;
     struct arena arena;
-    struct str group_key, route_id;
+    struct str group_key;
     struct labels group_labels, route_labels;
     const struct matchers *matchers;
     const struct notify_window *active, *mute;
     size_t active_count, mute_count;
-    int64_t repeat_interval_ms, timeout_ms;
+    int64_t repeat_interval_ms;
     struct wire_time tick;
     mono_ms deadline;
     struct inhibitor *inhibitor;
@@ -159,14 +159,13 @@ struct stage_call {
     struct notify_out *out;
 };
 struct stage {
-    const char *name;
     enum stage_result (*flush)(struct stage_call *c, struct notify_flush *f); /* once per flush */
     enum stage_result (*run)(struct stage_call *c, struct run *r);            /* once per integration */
 };
-extern const struct stage notify_stages[];
-extern const size_t notify_stages_count;
-size_t notify_stage_wait(void);   /* the first stage of a run */
-size_t notify_stage_record(void);
+enum { AT_SETTLE, AT_INHIBIT, AT_TIME, AT_SILENCE, AT_HASH, AT_WAIT /* the first of a run */, AT_DEDUP, AT_SEND, AT_RECORD, STAGES };
+extern const struct stage notify_stages[STAGES];
+/* A copy of a receiver's data, with its texts. */
+const struct nflog_value *notify_data_copy(struct arena *a, const struct nflog_value *data, size_t n);
 
 /* Has a peer said all that the attempt in flight says? */
 bool notify_is_said(struct stage_call *c, struct run *r);

@@ -147,7 +147,7 @@ struct notify_result {
     enum send_verdict verdict; /* SEND_DONE, SEND_RETRY, SEND_FAIL */
     enum send_reason reason;   /* of a failure */
     struct str error;          /* of a failure, in upstream's words */
-    const struct receiver_value *data; /* of a success: into the log entry */
+    const struct nflog_value *data; /* of a success: into the log entry */
     size_t data_count;
     double seconds;            /* how long it took */
     uint32_t requests;         /* HTTP requests made in it; 0 counts as one */
@@ -209,7 +209,7 @@ struct notify_flush_spec {
     void *owner; /* the group; NULL once nobody waits for the end */
     struct notify_receivers *receivers; /* retained by the flush */
     size_t receiver;
-    struct str group_key, route_id;
+    struct str group_key;
     struct labels group_labels, route_labels;
     const struct matchers *matchers; /* of the route; live as long as receivers */
     const struct notify_window *active, *mute;

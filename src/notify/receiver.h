@@ -84,7 +84,7 @@ struct send_attempt {
     int state;            /* the row's own; 0 at first */
     void *memory;         /* the row's own, in the arena */
     /* What goes into the nflog entry; starts as the notification's data. */
-    struct receiver_value *data;
+    struct nflog_value *data;
     size_t data_count;
 };
 

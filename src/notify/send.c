@@ -182,20 +182,20 @@ struct str send_url_join(struct arena *a, struct str base, struct str path)
 struct str send_data_get(const struct send_attempt *at, struct str key)
 {
     for (size_t i = 0; i < at->data_count; i++)
-        if (at->data[i].kind == RECEIVER_VALUE_STR && str_eq(at->data[i].key, key))
+        if (at->data[i].kind == NFLOG_STR && str_eq(at->data[i].key, key))
             return at->data[i].s;
     return STR_EMPTY;
 }
 
 void send_data_set(struct send_attempt *at, struct str key, struct str value)
 {
-    struct receiver_value v = { .key = key, .kind = RECEIVER_VALUE_STR, .s = value };
+    struct nflog_value v = { .key = key, .kind = NFLOG_STR, .s = value };
     for (size_t i = 0; i < at->data_count; i++)
         if (str_eq(at->data[i].key, key)) {
             at->data[i] = v;
             return;
         }
-    struct receiver_value *grown = arena_alloc_array(at->arena, at->data_count + 1, sizeof v);
+    struct nflog_value *grown = arena_alloc_array(at->arena, at->data_count + 1, sizeof v);
     if (at->data_count)
         memcpy(grown, at->data, at->data_count * sizeof v);
     grown[at->data_count++] = v;

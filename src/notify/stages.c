@@ -17,39 +17,6 @@ static const size_t BUILD_SLICE = 8192;
 enum { SILENCES_TOLD_MAX = 16 }; /* of one alert, to the recorder of events */
 enum { SILENCES_AGE_MS = 1000 }; /* a run that has waited for longer looks at the silences again */
 
-static enum stage_result stage_settle(struct stage_call *c, struct notify_flush *f);
-static enum stage_result stage_inhibit(struct stage_call *c, struct notify_flush *f);
-static enum stage_result stage_time(struct stage_call *c, struct notify_flush *f);
-static enum stage_result stage_silence(struct stage_call *c, struct notify_flush *f);
-static enum stage_result stage_hash(struct stage_call *c, struct notify_flush *f);
-static enum stage_result stage_wait(struct stage_call *c, struct run *r);
-static enum stage_result stage_dedup(struct stage_call *c, struct run *r);
-static enum stage_result stage_send(struct stage_call *c, struct run *r);
-static enum stage_result stage_record(struct stage_call *c, struct run *r);
-
-const struct stage notify_stages[] = {
-    { "settle", .flush = stage_settle }, { "inhibit", .flush = stage_inhibit }, { "time", .flush = stage_time },
-    { "silence", .flush = stage_silence }, { "hash", .flush = stage_hash },
-    { "wait", .run = stage_wait }, { "dedup", .run = stage_dedup }, { "send", .run = stage_send }, { "record", .run = stage_record },
-};
-const size_t notify_stages_count = ARRAY_LEN(notify_stages);
-
-size_t notify_stage_wait(void)
-{
-    size_t i = 0;
-    while (notify_stages[i].run != stage_wait)
-        i++;
-    return i;
-}
-
-size_t notify_stage_record(void)
-{
-    size_t i = 0;
-    while (notify_stages[i].run != stage_record)
-        i++;
-    return i;
-}
-
 /* ---- Per flush ---- */
 
 static enum stage_result stage_settle(struct stage_call *c, struct notify_flush *f)
@@ -357,14 +324,6 @@ static bool is_spared(struct stage_call *c, struct run *r)
     return !r->admitted;
 }
 
-static void begin_wait(const struct stage_call *c, struct run *r)
-{
-    r->begun = r->undecided = true;
-    r->begun_at = r->muted_at = c->now;
-    r->place = c->nt->place;
-    r->left = r->flush->left;
-}
-
 static bool nothing_to_say(struct stage_call *c, struct run *r)
 {
     struct nflog_entry entry;
@@ -375,8 +334,12 @@ static bool nothing_to_say(struct stage_call *c, struct run *r)
 /* Who has nothing to say neither waits nor asks for a turn. */
 static enum stage_result stage_wait(struct stage_call *c, struct run *r)
 {
-    if (!r->begun)
-        begin_wait(c, r);
+    if (!r->begun) {
+        r->begun = r->undecided = true;
+        r->begun_at = r->muted_at = c->now;
+        r->place = c->nt->place;
+        r->left = r->flush->left;
+    }
     mono_ms turn = notify_turn_due(c, r);
     bool due = !mono_before(c->now, turn), spared = due && is_spared(c, r);
     bool waits = !due || spared || notify_turn_asks(c, r) || notify_turn_is_offered_first(c, r);
@@ -397,65 +360,11 @@ static enum stage_result stage_wait(struct stage_call *c, struct run *r)
     return STAGE_WAIT;
 }
 
-static void begin_build(struct run *r, const struct nflog_entry *entry);
-static bool build(struct stage_call *c, struct run *r);
-
-static enum stage_result stage_dedup(struct stage_call *c, struct run *r)
+const struct nflog_value *notify_data_copy(struct arena *a, const struct nflog_value *data, size_t n)
 {
-    struct nflog_entry entry;
-    enum notify_reason why = decide(c, r, &entry);
-    if (why == NOTIFY_REASON_NONE)
-        return STAGE_END;
-    count_once(c, r);
-    bool stale = r->n && (why != r->why || wire_time_cmp(entry.timestamp, r->n_entry) != 0);
-    r->why = why;
-    r->n_entry = entry.timestamp;
-    if (stale) {
-        notification_release(r->n);
-        r->n = NULL;
-    }
-    bool nothing_to_send = !r->integration->send_resolved && r->hashes->log_firing_count == 0;
-    if (nothing_to_send)
-        return STAGE_PASS;
-    if (!r->n)
-        begin_build(r, why == NOTIFY_REASON_FIRST ? NULL : &entry);
-    return build(c, r) ? STAGE_PASS : STAGE_MORE; /* more: it is decided again, then built on */
-}
-
-static enum receiver_value_kind value_kind(enum nflog_value_kind kind)
-{
-    switch (kind) {
-    case NFLOG_STR:
-        return RECEIVER_VALUE_STR;
-    case NFLOG_INT:
-        return RECEIVER_VALUE_INT;
-    case NFLOG_DOUBLE:
-        return RECEIVER_VALUE_DOUBLE;
-    }
-    return RECEIVER_VALUE_STR;
-}
-
-static enum nflog_value_kind log_kind(enum receiver_value_kind kind)
-{
-    switch (kind) {
-    case RECEIVER_VALUE_STR:
-        return NFLOG_STR;
-    case RECEIVER_VALUE_INT:
-        return NFLOG_INT;
-    case RECEIVER_VALUE_DOUBLE:
-        return NFLOG_DOUBLE;
-    }
-    return NFLOG_STR;
-}
-
-static const struct receiver_value *copy_data(struct arena *a, const struct nflog_entry *entry)
-{
-    struct receiver_value *v = arena_alloc_array(a, entry->data_count, sizeof *v);
-    for (size_t i = 0; i < entry->data_count; i++) {
-        const struct nflog_value *from = &entry->data[i];
-        v[i] = (struct receiver_value){ arena_str(a, from->key), value_kind(from->kind), arena_str(a, from->s),
-                                        from->i, from->d };
-    }
+    struct nflog_value *v = arena_alloc_array(a, n, sizeof *v);
+    for (size_t i = 0; i < n; i++)
+        v[i] = (struct nflog_value){ arena_str(a, data[i].key), data[i].kind, arena_str(a, data[i].s), data[i].i, data[i].d };
     return v;
 }
 
@@ -475,7 +384,7 @@ static void begin_build(struct run *r, const struct nflog_entry *entry)
     n->reason = r->why;
     n->now = f->tick;
     if (entry) {
-        n->data = copy_data(&n->arena, entry);
+        n->data = notify_data_copy(&n->arena, entry->data, entry->data_count);
         n->data_count = entry->data_count;
     }
     r->n = n;
@@ -500,6 +409,28 @@ static bool build(struct stage_call *c, struct run *r)
     return end == f->alerts_count;
 }
 
+static enum stage_result stage_dedup(struct stage_call *c, struct run *r)
+{
+    struct nflog_entry entry;
+    enum notify_reason why = decide(c, r, &entry);
+    if (why == NOTIFY_REASON_NONE)
+        return STAGE_END;
+    count_once(c, r);
+    bool stale = r->n && (why != r->why || wire_time_cmp(entry.timestamp, r->n_entry) != 0);
+    r->why = why;
+    r->n_entry = entry.timestamp;
+    if (stale) {
+        notification_release(r->n);
+        r->n = NULL;
+    }
+    bool nothing_to_send = !r->integration->send_resolved && r->hashes->log_firing_count == 0;
+    if (nothing_to_send)
+        return STAGE_PASS;
+    if (!r->n)
+        begin_build(r, why == NOTIFY_REASON_FIRST ? NULL : &entry);
+    return build(c, r) ? STAGE_PASS : STAGE_MORE; /* more: it is decided again, then built on */
+}
+
 static enum stage_result stage_send(struct stage_call *c, struct run *r)
 {
     struct notifier *nt = c->nt;
@@ -508,7 +439,7 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
         return STAGE_PASS; /* nothing may be sent; it is logged all the same */
     /* It may be somebody else's since it was decided: building takes its time. */
     if (mono_before(c->now, notify_turn_due(c, r)) || notify_turn_asks(c, r)) {
-        r->stage = notify_stage_wait();
+        r->stage = AT_WAIT;
         return STAGE_MORE;
     }
     ASSERT(!r->attempt && !f->abandoned); /* E3, E4 */
@@ -542,17 +473,12 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
     struct wire_time said = c->nt->held ? r->attempt_wall : c->wall;
     if (c->nt->held && wire_time_cmp(notify_entry_time(c->nt, r->key), said) > 0)
         return STAGE_END;
-    struct nflog_value *data = arena_alloc_array(&c->nt->scratch, r->data_count, sizeof *data);
-    for (size_t i = 0; i < r->data_count; i++) {
-        const struct receiver_value *from = &r->data[i];
-        data[i] = (struct nflog_value){ from->key, log_kind(from->kind), from->s, from->i, from->d };
-    }
     struct nflog_entry entry = {
         .group_key = f->group_key,
         .receiver = { f->receiver->name, str_c(r->integration->name), r->integration->idx },
         .firing = r->hashes->log_firing, .firing_count = r->hashes->log_firing_count,
         .resolved = r->hashes->log_resolved, .resolved_count = r->hashes->resolved_count,
-        .data = data, .data_count = r->data_count,
+        .data = r->data, .data_count = r->data_count,
     };
     buf_reset(&c->nt->text);
     nflog_log(c->nt->log, said, &entry, f->repeat_interval_ms, &c->nt->text);
@@ -563,3 +489,11 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
     claims_logged(c->nt->claims, r->claim, notify_entry_time(c->nt, r->key));
     return STAGE_END;
 }
+
+/* ---- The order ---- */
+
+const struct stage notify_stages[STAGES] = {
+    [AT_SETTLE].flush = stage_settle, [AT_INHIBIT].flush = stage_inhibit, [AT_TIME].flush = stage_time,
+    [AT_SILENCE].flush = stage_silence, [AT_HASH].flush = stage_hash,
+    [AT_WAIT].run = stage_wait, [AT_DEDUP].run = stage_dedup, [AT_SEND].run = stage_send, [AT_RECORD].run = stage_record,
+};

@@ -63,10 +63,8 @@ static struct way *way_of(const struct notifier *nt, const struct run *r)
 static struct way *make_way(struct notifier *nt, const struct run *r)
 {
     struct way *w = way_of(nt, r);
-    if (w)
-        return w;
-    w = MEM_NEW(struct way);
-    map64_put(&nt->ways, r->way, w);
+    if (!w)
+        map64_put(&nt->ways, r->way, w = MEM_NEW(struct way));
     return w;
 }
 
@@ -300,12 +298,6 @@ static void begin_question(struct stage_call *c, struct run *r, bool due)
     ask(c, r);
 }
 
-static void end_question(struct run *r, mono_ms go_until)
-{
-    r->serial = 0;
-    r->go_until = go_until;
-}
-
 static void offer(struct stage_call *c, const struct run *r)
 {
     struct notifier *nt = c->nt;
@@ -337,7 +329,8 @@ mono_ms notify_turn_ask(struct stage_call *c, struct run *r)
         return mono_min(silence, r->ask_at);
     nt->lender_silent = !is_lender(nt);
     counter_add(&nt->stats.claims_unanswered, 1);
-    end_question(r, mono_add(c->now, answer_ms(nt)));
+    r->serial = 0;
+    r->go_until = mono_add(c->now, answer_ms(nt));
     return c->now;
 }
 
@@ -485,7 +478,8 @@ static void hear_answer(struct notifier *nt, mono_ms now, const struct claim_mes
     for (struct run *t = map64_get(&nt->by_claim, m->key); t; t = t->same) {
         if (!t->serial || t->serial != m->serial)
             continue;
-        end_question(t, m->kind == CLAIM_YES ? mono_add(later(now, earliest(t)), answer_ms(nt)) : (mono_ms){ 0 });
+        t->serial = 0;
+        t->go_until = m->kind == CLAIM_YES ? mono_add(later(now, earliest(t)), answer_ms(nt)) : (mono_ms){ 0 };
         t->busy_until = m->kind == CLAIM_BUSY ? mono_add(now, m->wait_ms) : (mono_ms){ 0 };
     }
 }

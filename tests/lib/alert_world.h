@@ -31,7 +31,7 @@ struct alert_world_sent {
     const uint64_t *firing_hashes, *resolved_hashes; /* of the log: sorted ascending */
     size_t firing_count, resolved_count;
     struct labels group_labels;
-    const struct receiver_value *data;
+    const struct nflog_value *data;
     size_t data_count;
     enum send_verdict verdict; /* as answered */
     bool answered, cancelled;

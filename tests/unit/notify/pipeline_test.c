@@ -211,7 +211,6 @@ static struct notify_flush *start_flush(struct world *w, struct alert_slot **v, 
         .owner = w,
         .receivers = &w->receivers,
         .group_key = w->group_key,
-        .route_id = STR("{}"),
         .repeat_interval_ms = 3600 * 1000,
         .timeout_ms = w->timeout_ms,
         .tick = wall(w),
@@ -441,7 +440,7 @@ static void receiver_data_is_carried_from_entry_to_entry_and_begins_anew(void **
     begin(&w, 1);
     struct alert_slot *v[2] = { put(&w, "A", 3600 * 1000) };
     flush(&w, v[0]);
-    struct receiver_value data = { .key = STR("ts"), .kind = RECEIVER_VALUE_STR, .s = STR("42") };
+    struct nflog_value data = { .key = STR("ts"), .kind = NFLOG_STR, .s = STR("42") };
     struct notify_result r = { .attempt = w.attempts[0].id, .verdict = SEND_DONE, .data = &data, .data_count = 1 };
     assert_int_equal(w.attempts[0].n->data_count, 0);
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
@@ -1704,15 +1703,15 @@ static void receiver_data_of_every_kind_comes_back(void **state)
     (void)state;
     struct world w;
     begin(&w, 1);
-    const struct receiver_value data[] = { { STR("s"), RECEIVER_VALUE_STR, STR("x"), 0, 0 },
-                                           { STR("i"), RECEIVER_VALUE_INT, STR_EMPTY, -3, 0 },
-                                           { STR("d"), RECEIVER_VALUE_DOUBLE, STR_EMPTY, 0, 0.5 } };
+    const struct nflog_value data[] = { { STR("s"), NFLOG_STR, STR("x"), 0, 0 },
+                                           { STR("i"), NFLOG_INT, STR_EMPTY, -3, 0 },
+                                           { STR("d"), NFLOG_DOUBLE, STR_EMPTY, 0, 0.5 } };
     flush(&w, put(&w, "A", HOUR_MS));
     result(&w, (struct notify_result){ .verdict = SEND_DONE, .data = data, .data_count = 3 });
     flush(&w, put(&w, "B", HOUR_MS));
     assert_int_equal(w.attempts[1].n->data_count, 3);
     for (size_t i = 0; i < 3; i++) {
-        const struct receiver_value *v = &w.attempts[1].n->data[i];
+        const struct nflog_value *v = &w.attempts[1].n->data[i];
         assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind && str_eq(v->s, data[i].s) &&
                     v->i == data[i].i && v->d == data[i].d);
     }
