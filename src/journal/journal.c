@@ -71,10 +71,7 @@ struct journal {
 
 static void segment_path(const struct journal *j, uint64_t segment, struct buf *path)
 {
-    buf_str(path, buf_view(&j->dir));
-    buf_byte(path, '/');
-    buf_str(path, name_prefix);
-    buf_u64(path, segment);
+    buf_printf(path, "%.*s/%.*s%llu", STR_ARG(buf_view(&j->dir)), STR_ARG(name_prefix), (unsigned long long)segment);
 }
 
 static bool segment_of_name(struct str name, uint64_t *segment)
@@ -87,9 +84,7 @@ static bool segment_of_name(struct str name, uint64_t *segment)
 
 static int compare_segments(const void *a, const void *b)
 {
-    uint64_t x, y;
-    memcpy(&x, a, sizeof x);
-    memcpy(&y, b, sizeof y);
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
     return x < y ? -1 : x > y;
 }
 
@@ -328,19 +323,13 @@ uint64_t journal_last_ticket(const struct journal *j)
     return j->ticket;
 }
 
-static void pending_drop_first(struct journal *j)
-{
-    j->pending_count--;
-    memmove(j->pending, j->pending + 1, j->pending_count * sizeof *j->pending);
-}
-
 bool journal_take(struct journal *j, struct journal_batch *batch)
 {
     if (j->under_way || j->pending_count == 0)
         return false;
     struct pending p = j->pending[0];
     ASSERT(j->pending_count == 1 || p.segment < j->pending[1].segment); /* J2 */
-    pending_drop_first(j);
+    memmove(j->pending, j->pending + 1, --j->pending_count * sizeof *j->pending);
     *batch = (struct journal_batch){ .j = j, .segment = p.segment, .last = p.last, .noted_bytes = p.noted.n };
     atomic_init(&batch->fate, FATE_OPEN);
     buf_str(&p.noted, buf_view(&p.proposed));
@@ -460,16 +449,22 @@ static bool create_segment(struct journal *j, struct fs_file **f, struct err *er
     return false;
 }
 
+static bool cut_torn_end(struct journal *j, struct err *err)
+{
+    if (!j->torn)
+        return true;
+    if (!j->fs->truncate(j->fs, j->file, j->good_bytes, err))
+        return false;
+    j->torn = false;
+    return true;
+}
+
 /* Makes the segment the open one. The one before is synced first (J4) and left without a torn end (J3). */
 static bool open_segment(struct journal *j, uint64_t segment, struct err *err)
 {
-    struct fs *fs = j->fs;
     if (j->file && j->file_segment == segment)
         return still_there(j, err);
-    if (j->torn && !fs->truncate(fs, j->file, j->good_bytes, err))
-        return false;
-    j->torn = false;
-    if (!sync_all(j, err) && !j->doubtful)
+    if (!cut_torn_end(j, err) || (!sync_all(j, err) && !j->doubtful))
         return false;
     close_file(j);
     buf_reset(&j->file_path);
@@ -481,16 +476,6 @@ static bool open_segment(struct journal *j, uint64_t segment, struct err *err)
     j->file_segment = segment;
     j->good_bytes = 0;
     j->dir_unsynced = true;
-    return true;
-}
-
-static bool cut_torn_end(struct journal *j, struct err *err)
-{
-    if (!j->torn)
-        return true;
-    if (!j->fs->truncate(j->fs, j->file, j->good_bytes, err))
-        return false;
-    j->torn = false;
     return true;
 }
 

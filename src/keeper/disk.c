@@ -157,12 +157,11 @@ void keeper_flush(struct keeper *k, struct keeper_now now)
         write_batch(k, now);
 }
 
-static void note_saved(struct keeper *k, struct keeper_now now)
+struct str keeper_saved_record(struct keeper *k, struct keeper_now now)
 {
-    k->saved_at = now.mono;
     buf_reset(&k->scratch);
     alert_record_write_saved(&k->scratch, alert_store_alive(k->alerts, now.wall));
-    keeper_note(k, JOURNAL_ALERT, buf_view(&k->scratch));
+    return buf_view(&k->scratch);
 }
 
 /* Will the disk take this much? */
@@ -312,21 +311,13 @@ void keeper_job_done(struct keeper *k, struct keeper_now now, struct keeper_job 
     k->job_out[job->kind] = false;
     counter_add(&k->stats.failures, !job->ok);
     end_hanging(k, now, since, job->kind == KEEPER_WRITE && !job->ok && job->err.code == ERR_CANCELLED);
-    switch (job->kind) {
-    case KEEPER_WRITE:
+    if (job->kind == KEEPER_WRITE) {
         batch_done(k, now, job);
-        break;
-    case KEEPER_SYNC:
-        if (!job->ok) {
-            k->unsynced = true;
-            keeper_disk_failed(k, &job->err, 1);
-        }
-        break;
-    case KEEPER_SNAPSHOT:
+    } else if (job->kind == KEEPER_SNAPSHOT) {
         keeper_snapshot_done(k, now, job);
-        break;
-    case KEEPER_JOBS:
-        break;
+    } else if (!job->ok) {
+        k->unsynced = true;
+        keeper_disk_failed(k, &job->err, 1);
     }
     job->err = (struct err){ 0 };
 }
@@ -339,8 +330,10 @@ void keeper_disk_step(struct keeper *k, struct keeper_now now)
     if (mono_before(now.mono, k->sync_at))
         return;
     k->sync_at = MONO_NEVER;
-    if (alert_store_count(k->alerts) && !mono_before(now.mono, mono_add(k->saved_at, SAVED_INTERVAL_MS)))
-        note_saved(k, now);
+    if (alert_store_count(k->alerts) && !mono_before(now.mono, mono_add(k->saved_at, SAVED_INTERVAL_MS))) {
+        k->saved_at = now.mono;
+        keeper_note(k, JOURNAL_ALERT, keeper_saved_record(k, now));
+    }
     if (k->failing && !k->job_out[KEEPER_WRITE])
         try_disk(k, now, k->trial_bytes);
     if (k->unsynced && !k->failing && !k->job_out[KEEPER_SYNC]) {
@@ -380,17 +373,9 @@ static bool snapshot_step(struct keeper_job *job)
 
 bool keeper_job_step(struct keeper_job *job)
 {
-    switch (job->kind) {
-    case KEEPER_WRITE:
-        job->ok = journal_write(job->batch.j, &job->batch, job->sync, &job->err);
-        return false;
-    case KEEPER_SYNC:
-        job->ok = journal_sync(job->journal, &job->err);
-        return false;
-    case KEEPER_SNAPSHOT:
+    if (job->kind == KEEPER_SNAPSHOT)
         return snapshot_step(job);
-    case KEEPER_JOBS:
-        break;
-    }
+    job->ok = job->kind == KEEPER_WRITE ? journal_write(job->batch.j, &job->batch, job->sync, &job->err)
+                                        : journal_sync(job->journal, &job->err);
     return false;
 }

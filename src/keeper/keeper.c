@@ -204,8 +204,7 @@ void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatc
 /* Peers that have no source of their own for these hear it from here. */
 static void end_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *ended, size_t *n)
 {
-    if (*n)
-        merge_alerts(k, now, ended, *n, true);
+    merge_alerts(k, now, ended, *n, true);
     *n = 0;
 }
 

@@ -115,6 +115,7 @@ void keeper_ask_add(struct ask_list *l, struct keeper_ask *ask);
 struct keeper_ask *keeper_ask_take(struct ask_list *l);
 /* A fact: it happened, and is written when that is possible. */
 void keeper_note(struct keeper *k, enum journal_type type, struct str record);
+struct str keeper_saved_record(struct keeper *k, struct keeper_now now); /* "alive until now"; in k->scratch */
 /* Answers once the record numbered by ask->ticket, or for alerts the last one noted, is written. */
 void keeper_wait(struct keeper *k, struct keeper_ask *ask);
 bool keeper_refuses(const struct keeper *k, struct err *err); /* right away, since the disk does not answer */

@@ -56,26 +56,13 @@ static void forget_clocks(struct keeper *k, struct keeper_now now)
     KEEPER_TELL(k, LOG_INFO, "The clocks of the replicas agree again", LOG_INT("minutes", AHEAD_FORGET_MS / 60000));
 }
 
-static bool field_of(struct str message, uint32_t number, struct str *bytes)
-{
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f))
-        if (f.number == number && f.type == PB_LEN) {
-            *bytes = f.bytes;
-            return true;
-        }
-    return false;
-}
-
 /* MeshSilence {1 silence {5 updated_at}} and MeshEntry {1 entry {5 timestamp}}. */
 static bool time_written(struct str record, struct wire_time *t)
 {
-    struct str message, inner, time;
-    bool failed = false;
-    return pb_delimited(&record, &message, &failed) && field_of(message, 1, &inner) && field_of(inner, 5, &time) &&
-           pb_read_time(time, t);
+    struct pb_reader mesh = { 0 }, inner = { 0 };
+    struct str time;
+    return pb_delimited(&record, &mesh.rest, &mesh.failed) && pb_next_bytes(&mesh, 1, &inner.rest) &&
+           pb_next_bytes(&inner, 5, &time) && pb_read_time(time, t);
 }
 
 /* ---- Merging ---- */

@@ -238,9 +238,7 @@ static bool begin_journal(struct keeper *k, struct keeper_now now, struct str di
 {
     struct journal_batch batch;
     struct err full = { 0 };
-    buf_reset(&k->scratch);
-    alert_record_write_saved(&k->scratch, alert_store_alive(k->alerts, now.wall));
-    keeper_note(k, JOURNAL_ALERT, buf_view(&k->scratch));
+    keeper_note(k, JOURNAL_ALERT, keeper_saved_record(k, now));
     if (!journal_take(k->journal, &batch))
         return true;
     bool ok = journal_write(k->journal, &batch, true, &full);

@@ -11,19 +11,6 @@
 static const int64_t TRY_AGAIN_MS = 60000;
 static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000, TOLD_BYTES = 1024 * 1024;
 
-void keeper_maintain(struct keeper *k)
-{
-    if (k->phase != SNAP_IDLE)
-        return;
-    ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
-    k->fold_again = false;
-    k->phase = SNAP_GC_SILENCES;
-    k->cursor = 0;
-    k->phase_watch = stopwatch_start();
-    counter_add(&silence_store_stats(k->silences)->maintenance, 1);
-    counter_add(&nflog_stats(k->nflog)->maintenance, 1);
-}
-
 static void next_phase(struct keeper *k, enum snapshot_phase next)
 {
     k->phase = next;
@@ -31,6 +18,17 @@ static void next_phase(struct keeper *k, enum snapshot_phase next)
     k->replica_cursor = 0;
     k->alert_cursor = 0;
     k->phase_watch = stopwatch_start();
+}
+
+void keeper_maintain(struct keeper *k)
+{
+    if (k->phase != SNAP_IDLE)
+        return;
+    ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
+    k->fold_again = false;
+    next_phase(k, SNAP_GC_SILENCES);
+    counter_add(&silence_store_stats(k->silences)->maintenance, 1);
+    counter_add(&nflog_stats(k->nflog)->maintenance, 1);
 }
 
 static void begin_encoding(struct keeper *k)
@@ -48,19 +46,13 @@ static bool is_settled(const struct keeper *k)
     return !k->waiting.first || k->waiting.first->ticket > k->settle_ticket;
 }
 
-static void begin_alerts(struct keeper *k, struct keeper_now now, struct buf *out)
-{
-    alert_snapshot_begin(out);
-    buf_reset(&k->scratch);
-    alert_record_write_saved(&k->scratch, alert_store_alive(k->alerts, now.wall));
-    alert_snapshot_add(out, buf_view(&k->scratch));
-}
-
 static bool encode_alerts(struct keeper *k, struct keeper_now now)
 {
     struct buf *out = &k->jobs[KEEPER_SNAPSHOT].files[KEEPER_FILE_ALERTS].bytes;
-    if (out->n == 0)
-        begin_alerts(k, now, out);
+    if (out->n == 0) {
+        alert_snapshot_begin(out);
+        alert_snapshot_add(out, keeper_saved_record(k, now));
+    }
     for (size_t i = 0; i < SLICE_SLOTS; i++) {
         struct alert_slot *s = alert_store_next(k->alerts, &k->alert_cursor);
         if (!s)
@@ -85,62 +77,56 @@ static void end_alerts(struct keeper *k, struct buf *out)
     alert_snapshot_end(out);
 }
 
-/* One slice; true when the files are complete. */
-static bool snapshot_slice(struct keeper *k, struct keeper_now now)
+/* One slice; with the last one the files go to the disk. */
+void keeper_snapshot_step(struct keeper *k, struct keeper_now now)
 {
     struct keeper_file *files = k->jobs[KEEPER_SNAPSHOT].files;
     struct buf *alerts = &files[KEEPER_FILE_ALERTS].bytes;
     switch (k->phase) {
     case SNAP_GC_SILENCES:
         if (silence_store_gc(k->silences, now.wall, &k->cursor, SLICE_RECORDS))
-            return false;
+            return;
         histogram_observe(&silence_store_stats(k->silences)->gc_duration, stopwatch_seconds(k->phase_watch));
         next_phase(k, SNAP_GC_NFLOG);
-        return false;
+        return;
     case SNAP_GC_NFLOG:
         if (nflog_gc(k->nflog, now.wall, &k->cursor, SLICE_RECORDS))
-            return false;
+            return;
         histogram_observe(&nflog_stats(k->nflog)->gc_duration, stopwatch_seconds(k->phase_watch));
         begin_encoding(k);
         next_phase(k, SNAP_SETTLE);
-        return false;
+        return;
     case SNAP_SETTLE:
         if (is_settled(k))
             next_phase(k, SNAP_SILENCES);
-        return false;
+        return;
     case SNAP_SILENCES:
         if (silence_store_snapshot(k->silences, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_SILENCES].bytes))
-            return false;
+            return;
         k->encode_seconds[KEEPER_FILE_SILENCES] = stopwatch_seconds(k->phase_watch);
         next_phase(k, SNAP_NFLOG);
-        return false;
+        return;
     case SNAP_NFLOG:
         if (k->replicas[1].encode(k->replicas[1].state, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_NFLOG].bytes))
-            return false;
+            return;
         k->encode_seconds[KEEPER_FILE_NFLOG] = stopwatch_seconds(k->phase_watch);
         next_phase(k, SNAP_ALERTS);
-        return false;
+        return;
     case SNAP_ALERTS:
         if (!encode_alerts(k, now))
             next_phase(k, SNAP_TIMERS);
-        return false;
+        return;
     case SNAP_TIMERS:
         if (dispatch_snapshot_timers(k->dispatch, now.mono, now.wall, &k->cursor, SLICE_SLOTS, alerts))
-            return false;
+            return;
         end_alerts(k, alerts);
         next_phase(k, SNAP_WRITING);
-        return true;
+        keeper_post(k, now, KEEPER_SNAPSHOT);
+        return;
     case SNAP_IDLE:
     case SNAP_WRITING:
-        return false;
+        return;
     }
-    return false;
-}
-
-void keeper_snapshot_step(struct keeper *k, struct keeper_now now)
-{
-    if (snapshot_slice(k, now))
-        keeper_post(k, now, KEEPER_SNAPSHOT);
 }
 
 void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper_job *job)
