@@ -83,8 +83,6 @@ bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertna
 
 void alert_limit_moved(struct limit *l, struct str alertname, struct wire_time ends_at)
 {
-    if (l->max == 0)
-        return;
     struct limit_bucket *b = map_get(&l->names, alertname);
     if (b && wire_time_cmp(ends_at, b->first_end) < 0)
         b->first_end = ends_at;

@@ -313,19 +313,14 @@ static bool ends_of(const struct alert_store *st, fingerprint fp, struct wire_ti
     return true;
 }
 
-static void count_limited(struct alert_store *st, struct str alertname)
-{
-    counter_add(&st->stats.limited, 1);
-    if (st->names_in_metrics)
-        counter_add(metric_vec_counter(st->stats.limited_named, &alertname), 1);
-}
-
 static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, fingerprint fp)
 {
     struct str alertname = labels_get(spec->labels, STR("alertname"));
     bool room = st->slots < ALERT_SLOTS_MAX && alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, ends_of, st);
     if (!room)
-        count_limited(st, alertname);
+        counter_add(&st->stats.limited, 1);
+    if (!room && st->names_in_metrics)
+        counter_add(metric_vec_counter(st->stats.limited_named, &alertname), 1);
     return room;
 }
 

@@ -189,12 +189,10 @@ static struct block *room_for(struct history *h, size_t n)
 
 static void append(struct history *h, wall_ms at, struct str event)
 {
-    uint8_t length[4];
-    struct block *b = room_for(h, event.n + sizeof length);
+    struct block *b = room_for(h, event.n + 4);
     memcpy(b->bytes + b->used, event.p, event.n);
-    put_be32(length, u32_from_size(event.n));
-    memcpy(b->bytes + b->used + event.n, length, sizeof length);
-    b->used += event.n + sizeof length;
+    put_be32(b->bytes + b->used + event.n, u32_from_size(event.n));
+    b->used += event.n + 4;
     b->newest = at > b->newest ? at : b->newest;
     b->events++;
     h->newest = at > h->newest ? at : h->newest;
@@ -347,12 +345,6 @@ static void put_in_order(struct history *h, wall_ms from)
     mem_free(v);
 }
 
-static void restore_life(struct history *h, fingerprint fp, enum history_kind kind)
-{
-    set_last(h, fp, kind);
-    history_note_annotations(h, fp, 0); /* they are not known: whichever come next are a change */
-}
-
 size_t history_restore(struct history *h, struct str bytes)
 {
     size_t all = bytes.n, good = 0;
@@ -364,8 +356,11 @@ size_t history_restore(struct history *h, struct str bytes)
     while (bytes.n && uvarint_take_str(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
         late = e.at < h->newest - LATE_MS && e.at < late ? e.at : late;
         append(h, e.at, one);
-        if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED)
-            restore_life(h, labels_fingerprint(e.labels), e.kind);
+        if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED) {
+            fingerprint fp = labels_fingerprint(e.labels);
+            set_last(h, fp, e.kind);
+            history_note_annotations(h, fp, 0); /* they are not known: whichever come next are a change */
+        }
         good = all - bytes.n;
         arena_reset(&a);
     }

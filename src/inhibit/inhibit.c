@@ -132,16 +132,41 @@ static void memo_free(struct memo *m)
         ASSERT(!m->v[i].cached);
         spot_release(m->v[i].spot);
     }
-    if (m->prev)
-        m->prev->next = m->next;
-    else
-        m->owner->memos = m->next;
+    *(m->prev ? &m->prev->next : &m->owner->memos) = m->next;
     if (m->next)
         m->next->prev = m->prev;
     mem_free(m);
 }
 
-static void memo_forget(struct memo *m);
+/* The alert stops being a cached source of any rule. May end the slot, and the memo with it. */
+static void memo_uncache(struct memo *m)
+{
+    struct inhibitor *in = m->owner;
+    struct alert_slot *s = m->slot;
+    alert_slot_retain(s);
+    for (struct place *p = m->v; p < m->v + m->n; p++) {
+        if (!p->cached)
+            continue;
+        ASSERT(s->refs > 1); /* I1 */
+        p->cached = false;
+        p->spot->source = NULL;
+        in->sources--;
+        alert_slot_release(in->alerts, s);
+    }
+    alert_slot_release(in->alerts, s);
+}
+
+/* The alert has no memo any more; the slot may end. */
+static void memo_forget(struct memo *m)
+{
+    struct inhibitor *in = m->owner;
+    struct alert_slot *s = m->slot;
+    alert_slot_retain(s);
+    memo_uncache(m);
+    memo_free(m);
+    s->memo[ALERT_MEMO_INHIBIT] = NULL;
+    alert_slot_release(in->alerts, s);
+}
 
 /* The memo of an alert under these rules; NULL: none concerns it. */
 static struct memo *memo_of(struct inhibitor *in, struct alert_slot *s)
@@ -170,16 +195,6 @@ static void slot_ended(void *arg, struct alert_slot *s)
     s->memo[ALERT_MEMO_INHIBIT] = NULL;
 }
 
-/* The alert stops being one of the rule's cached sources. May end the slot, and the memo with it. */
-static void place_uncache(struct inhibitor *in, struct memo *m, struct place *p)
-{
-    ASSERT(p->cached && m->slot->refs > 0); /* I1 */
-    p->cached = false;
-    p->spot->source = NULL;
-    in->sources--;
-    alert_slot_release(in->alerts, m->slot);
-}
-
 /* ---- Life cycle ---- */
 
 struct inhibit_rule inhibit_rule_of(const struct inhibit_rule_config *c)
@@ -200,30 +215,6 @@ struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_c
         in->rules[i].rule = &rules[i];
     alert_store_on_end(alerts, ALERT_MEMO_INHIBIT, slot_ended, NULL);
     return in;
-}
-
-/* Drops the references that the memo's places hold; the memo may be gone afterwards. */
-static void memo_uncache(struct inhibitor *in, struct memo *m, bool (*ended)(const struct alert_slot *, struct wire_time),
-                         struct wire_time now)
-{
-    struct alert_slot *s = m->slot;
-    alert_slot_retain(s);
-    for (size_t i = 0; i < m->n; i++)
-        if (m->v[i].cached && (!ended || ended(s, now)))
-            place_uncache(in, m, &m->v[i]);
-    alert_slot_release(in->alerts, s);
-}
-
-/* The alert has no memo any more; the slot may end. */
-static void memo_forget(struct memo *m)
-{
-    struct inhibitor *in = m->owner;
-    struct alert_slot *s = m->slot;
-    alert_slot_retain(s);
-    memo_uncache(in, m, NULL, WIRE_TIME_ZERO);
-    memo_free(m);
-    s->memo[ALERT_MEMO_INHIBIT] = NULL;
-    alert_slot_release(in->alerts, s);
 }
 
 bool inhibitor_retire(struct inhibitor *in, size_t alerts_max)
@@ -316,16 +307,12 @@ const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time
     return p ? in->rules[p->rule].rule : NULL;
 }
 
-static bool source_ended(const struct alert_slot *s, struct wire_time now)
-{
-    return alert_slot_state(s, now) == ALERT_RESOLVED;
-}
-
 void inhibitor_gc(struct inhibitor *in, struct wire_time now)
 {
     for (struct memo *m = in->memos, *next; m; m = next) {
         next = m->next;
-        memo_uncache(in, m, source_ended, now);
+        if (alert_slot_state(m->slot, now) == ALERT_RESOLVED)
+            memo_uncache(m);
     }
 }
 
