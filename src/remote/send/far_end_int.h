@@ -124,6 +124,8 @@ struct item_place far_end_place(const struct far_end *f); /* where reading goes 
 struct shard_progress shard_progress_of(const struct shard *s);
 struct progress far_end_progress(const struct far_end *f); /* the caller's */
 void far_end_save(struct far_end *f);       /* the whole file */
+/* The post goes by the configuration that is in force from now on; *owner holds a reference of it. */
+void far_end_adopt(const struct far_end *f, struct post *p, void **owner);
 void far_end_note(const struct far_end *f); /* all places, into the file that is there */
 
 /* ---- metadata_io.c ---- */

@@ -243,13 +243,12 @@ void far_end_pump(struct far_end *f)
         }
     }
     if (f->shards_next != f->shards_count) {
-        if (shards_idle(f)) {
-            shards_make(f, f->shards_next, NULL);
-            far_end_save(f);
-        } else {
+        if (!shards_idle(f)) {
             shards_go(f); /* what there is goes first */
             return;
         }
+        shards_make(f, f->shards_next, NULL);
+        far_end_save(f);
     }
     read_on(f);
     shards_go(f);

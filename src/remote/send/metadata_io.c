@@ -5,18 +5,6 @@
 #include "wire/pb.h"
 #include "wire/snappy.h"
 
-static void configure(struct far_end *f)
-{
-    void *before = f->metadata_owner;
-    if (before == f->owner)
-        return;
-    f->sender->o.retain(f->owner);
-    f->metadata_owner = f->owner;
-    f->metadata.config = f->config;
-    if (before)
-        f->sender->o.release(before);
-}
-
 /* The next families. False: that were all. */
 static bool write_message(struct far_end *f)
 {
@@ -43,7 +31,7 @@ static bool write_message(struct far_end *f)
 
 static void send(struct far_end *f)
 {
-    configure(f);
+    far_end_adopt(f, &f->metadata, &f->metadata_owner);
     if (write_message(f))
         post_start(&f->metadata);
 }
@@ -61,18 +49,18 @@ static void done(void *arg, const struct post_result *r)
     send(f);
 }
 
-static bool again(void *arg, const struct err *why, int64_t pause_ms)
+static void again(void *arg, const struct err *why, int64_t pause_ms)
 {
     struct far_end *f = arg;
     (void)why;
     (void)pause_ms;
     counter_add(f->stats.counters[FAR_METADATA_RETRIED], f->metadata_count);
-    return true;
 }
 
 static bool renew(void *arg)
 {
-    configure(arg);
+    struct far_end *f = arg;
+    far_end_adopt(f, &f->metadata, &f->metadata_owner);
     return true;
 }
 

@@ -34,13 +34,6 @@ static const struct str told[TOLD] = { STR_INIT("X-Prometheus-Remote-Write-Sampl
                                        STR_INIT("X-Prometheus-Remote-Write-Histograms-Written"),
                                        STR_INIT("X-Prometheus-Remote-Write-Exemplars-Written"), STR_INIT("Retry-After") };
 
-static void read_written(const struct http_result *r, struct post_result *out)
-{
-    for (size_t i = 0; i < ARRAY_LEN(out->written); i++)
-        if (num_parse_u64(http_header_get(r->headers, r->headers_count, told[i]), 10, &out->written[i]))
-            out->counted = true;
-}
-
 static void send(struct post *p);
 
 static void end(struct post *p, struct post_result *r)
@@ -53,7 +46,7 @@ static void repeat(void *arg)
 {
     struct post *p = arg;
     p->attempt++;
-    if (p->renew && !p->renew(p->arg)) {
+    if (!p->renew(p->arg)) {
         end(p, &(struct post_result){ .end = POST_EMPTY });
         return;
     }
@@ -65,8 +58,7 @@ static void fail(struct post *p, const struct err *why, int64_t asked_ms)
     int64_t pause = asked_ms ? asked_ms : p->pause_ms, most = p->config->queue.max_backoff_ms;
     p->failing = true;
     p->pause_ms = pause * 2 < most ? pause * 2 : most;
-    if (p->again && !p->again(p->arg, why, pause))
-        return; /* it was cancelled */
+    p->again(p->arg, why, pause);
     loop_timer_in(p->loop, &p->timer, pause);
 }
 
@@ -74,14 +66,14 @@ static void answered(void *arg, const struct http_result *r)
 {
     struct post *p = arg;
     struct post_result out = { .status = r->status };
-    if (p->answered)
-        p->answered(p->arg, stopwatch_seconds(p->watch));
+    p->answered(p->arg, stopwatch_seconds(p->watch));
     p->connected = r->arrived;
     if (!r->arrived) {
         fail(p, &r->err, 0);
         return;
     }
-    read_written(r, &out);
+    for (size_t i = 0; i < ARRAY_LEN(out.written); i++)
+        out.counted |= num_parse_u64(http_header_get(r->headers, r->headers_count, told[i]), 10, &out.written[i]);
     if (r->status / 100 == 2) {
         bool nothing = p->v2 && out.written[0] + out.written[1] + out.written[2] == 0;
         out.end = !nothing ? POST_TAKEN : out.counted ? POST_REFUSED : POST_UNSUPPORTED;
@@ -185,27 +177,23 @@ static bool go_by_line(struct post *p, struct http_header *headers)
 
 /* ---- requests ---- */
 
-static void add(struct http_header *v, size_t *n, struct str name, struct str value)
-{
-    v[(*n)++] = (struct http_header){ name, value };
-}
-
 static void perform(struct post *p)
 {
     const struct remote_write_config *c = p->config;
     size_t n = 0;
     arena_reset(&p->arena);
     struct http_header *v = arena_alloc_array(&p->arena, HEADERS_OWN + c->headers.n + SIGN_IN_HEADERS_MAX, sizeof *v);
-    add(v, &n, STR("Content-Encoding"), STR("snappy"));
-    add(v, &n, STR("Content-Type"), p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2) : STR("application/x-protobuf"));
-    add(v, &n, STR("X-Prometheus-Remote-Write-Version"), p->v2 ? STR("2.0.0") : STR("0.1.0"));
+    v[n++] = (struct http_header){ STR("Content-Encoding"), STR("snappy") };
+    v[n++] = (struct http_header){ STR("Content-Type"),
+                                   p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2) : STR("application/x-protobuf") };
+    v[n++] = (struct http_header){ STR("X-Prometheus-Remote-Write-Version"), p->v2 ? STR("2.0.0") : STR("0.1.0") };
     for (size_t i = 0; i < c->headers.n; i++)
         if (!str_eq_nocase(c->headers.v[i].key, STR("Transfer-Encoding"))) /* Go leaves it out */
-            add(v, &n, c->headers.v[i].key, c->headers.v[i].value);
+            v[n++] = (struct http_header){ c->headers.v[i].key, c->headers.v[i].value };
     if (p->sign_in)
         n += sign_in_headers(p->sign_in, &p->arena, c->url, buf_view(&p->body), v, n, v + n);
     if (p->attempt)
-        add(v, &n, STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt));
+        v[n++] = (struct http_header){ STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt) };
     p->call = (struct http_call){ .method = STR("POST"), .url = c->url, .headers = v, .headers_count = n,
                                   .body = buf_view(&p->body), .config = &c->http, .timeout_ms = c->timeout_ms,
                                   .response_bytes_max = ANSWER_BYTES_MAX, .any_address = c->round_robin_dns,
@@ -229,10 +217,8 @@ static void signed_in(void *arg, const struct err *err)
 static void send(struct post *p)
 {
     p->waiting = true;
-    if (p->sign_in && !sign_in_ready(p->sign_in, &p->wait))
-        return;
-    p->waiting = false;
-    perform(p);
+    if (!p->sign_in || sign_in_ready(p->sign_in, &p->wait))
+        signed_in(p, NULL);
 }
 
 void post_sign_in(struct post *p, struct sign_in *s)

@@ -33,9 +33,9 @@ struct post {
     const struct remote_write_config *config;
     struct buf body;
     bool v2;
-    bool (*again)(void *arg, const struct err *why, int64_t pause_ms); /* it failed; before the pause. May be NULL */
-    bool (*renew)(void *arg); /* before a repetition: may write the body anew; false: nothing is left. May be NULL */
-    void (*answered)(void *arg, double seconds); /* after each attempt; may be NULL */
+    void (*again)(void *arg, const struct err *why, int64_t pause_ms); /* it failed; before the pause */
+    bool (*renew)(void *arg); /* before a repetition: may write the body anew; false: nothing is left */
+    void (*answered)(void *arg, double seconds); /* after each attempt */
     void (*done)(void *arg, const struct post_result *r);
     void *arg;
 

@@ -1,6 +1,7 @@
 /* Each shard has a place of its own in the file, smaller than a page, with a checksum: a note is one write that changes no other. */
 #include "remote/send/progress_int.h"
 
+#include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "wire/crc.h"
@@ -37,36 +38,21 @@ static void put_shard(struct buf *b, const struct shard_progress *s)
     buf_fill(b, 0, SHARD_BYTES - (b->n - from));
 }
 
-static uint64_t take(struct str *s, size_t n)
+static struct item_place get_place(const char *p)
 {
-    uint64_t v = 0;
-    for (size_t i = 0; i < n; i++)
-        v |= (uint64_t)(uint8_t)s->p[i] << (8 * i);
-    *s = str_from(*s, n);
-    return v;
-}
-
-static struct item_place take_place(struct str *s)
-{
-    struct item_place p;
-    p.record.segment = (uint32_t)take(s, 4);
-    p.index = (uint32_t)take(s, 4);
-    p.record.offset = take(s, 8);
-    return p;
+    return (struct item_place){ .record = { .segment = get_le32(p), .offset = get_le64(p + 8) }, .index = get_le32(p + 4) };
 }
 
 static bool crc_fits(struct str all, size_t n)
 {
-    struct str at = str_from(all, n);
-    return crc32c(0, all.p, n) == (uint32_t)take(&at, 4);
+    return crc32c(0, all.p, n) == get_le32(all.p + n);
 }
 
 static bool parse(struct str s, struct progress *p)
 {
     if (s.n < HEADER_BYTES || !str_starts(s, STR("tocsinRW")) || !crc_fits(s, HEADER_BYTES - 4))
         return false;
-    struct str head = str_from(s, 8);
-    uint64_t version = take(&head, 4), shards = take(&head, 4);
+    uint64_t version = get_le32(s.p + 8), shards = get_le32(s.p + 12);
     if (version != VERSION || shards > PROGRESS_SHARDS_MAX || s.n < HEADER_BYTES + shards * SHARD_BYTES)
         return false;
     *p = (struct progress){ (size_t)shards, mem_alloc_array((size_t)shards, sizeof *p->v) };
@@ -76,9 +62,9 @@ static bool parse(struct str s, struct progress *p)
             progress_deinit(p);
             return false;
         }
-        p->v[i].done = take_place(&one);
-        p->v[i].doubt = take_place(&one);
-        p->v[i].newest_t = (int64_t)take(&one, 8);
+        p->v[i].done = get_place(one.p);
+        p->v[i].doubt = get_place(one.p + 16);
+        p->v[i].newest_t = (int64_t)get_le64(one.p + 32);
     }
     return true;
 }

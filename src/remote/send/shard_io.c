@@ -117,15 +117,14 @@ void far_end_save(struct far_end *f)
 
 /* ---- requests ---- */
 
-static void configure(struct shard *s)
+void far_end_adopt(const struct far_end *f, struct post *p, void **owner)
 {
-    struct far_end *f = s->to;
-    void *before = s->owner;
+    void *before = *owner;
     if (before == f->owner)
         return;
     f->sender->o.retain(f->owner);
-    s->owner = f->owner;
-    s->post.config = f->config;
+    *owner = f->owner;
+    p->config = f->config;
     if (before)
         f->sender->o.release(before);
 }
@@ -168,7 +167,7 @@ static void next(struct shard *s)
         s->batches--;
         s->sending = b;
         s->message = (struct message_result){ 0 };
-        configure(s);
+        far_end_adopt(f, &s->post, &s->owner);
         if (f->v2)
             sender_refresh_families(f->sender, f->sender->families.missed ? 5000 : 60000);
         if (!write_message(s)) {
@@ -239,7 +238,7 @@ static void done(void *arg, const struct post_result *r)
         shards_go(f);
 }
 
-static bool again(void *arg, const struct err *why, int64_t pause_ms)
+static void again(void *arg, const struct err *why, int64_t pause_ms)
 {
     struct shard *s = arg;
     struct far_end *f = s->to;
@@ -252,14 +251,13 @@ static bool again(void *arg, const struct err *why, int64_t pause_ms)
         log_warn("Failed to send batch, retrying", LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_ERR(why));
         f->warned_at = now;
     }
-    return true;
 }
 
 static bool renew(void *arg)
 {
     struct shard *s = arg;
     int64_t limit = s->to->config->queue.sample_age_limit_ms;
-    configure(s);
+    far_end_adopt(s->to, &s->post, &s->owner);
     return !limit || s->message.lowest >= clock_wall_ms() - limit || write_message(s);
 }
 
@@ -330,6 +328,15 @@ void shards_make(struct far_end *f, size_t n, const struct progress *before)
     gauge_set(f->stats.gauges[FAR_SHARDS], (double)n);
 }
 
+static void free_line(struct out_batch **first)
+{
+    while (*first) {
+        struct out_batch *b = *first;
+        *first = b->next;
+        out_batch_free(b);
+    }
+}
+
 void shards_free(struct far_end *f)
 {
     loop_timer_stop(f->sender->o.loop, &f->deadline);
@@ -338,20 +345,12 @@ void shards_free(struct far_end *f)
         post_deinit(&s->post);
         if (s->sending)
             out_batch_free(s->sending);
-        while (s->first) {
-            struct out_batch *b = s->first;
-            s->first = b->next;
-            out_batch_free(b);
-        }
+        free_line(&s->first);
         if (s->owner)
             f->sender->o.release(s->owner);
         mem_free(s);
     }
-    while (f->spare) {
-        struct out_batch *b = f->spare;
-        f->spare = b->next;
-        out_batch_free(b);
-    }
+    free_line(&f->spare);
     mem_free(f->shards);
     f->shards = NULL;
     f->shards_count = 0;
