@@ -74,7 +74,7 @@ static void collect_pool(void *arg, const struct scrape_pool_view *v)
 /* What was received lately. */
 static bool collect_families(struct families *f, struct err *err)
 {
-    const struct api_call *c = f->c;
+    struct api_call *c = f->c;
     struct querier *q;
     struct series_set *set;
     struct series *s = NULL;
