@@ -143,14 +143,6 @@ void history_log_on_news(struct history_log *l, history_tell_fn *tell, void *arg
     l->tell_arg = arg;
 }
 
-static bool is_member(const struct history_log *l, struct str name)
-{
-    for (size_t i = 0; i < l->members.n; i++)
-        if (str_eq(l->members.v[i], name))
-            return true;
-    return false;
-}
-
 /* An ask: since when (varint), and who asks. Who had left sees us a moment before we see it, and nothing can be sent to it till then. */
 static void answer(struct history_log *l, struct str ask)
 {
@@ -160,7 +152,7 @@ static void answer(struct history_log *l, struct str ask)
     wall_ms since;
     if (!l->tell || !varint_take(&ask, &since) || ask.n == 0)
         return;
-    if (!is_member(l, ask)) {
+    if (!str_among(l->members.v, l->members.n, ask)) {
         if (l->early_asks.n > EARLY_BYTES_MAX)
             buf_reset(&l->early_asks);
         if (whole.n < EARLY_BYTES_MAX) {

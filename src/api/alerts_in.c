@@ -119,11 +119,8 @@ static bool set_valid(struct labels ls, const char *what, bool classic, struct e
         bool named = classic ? label_name_is_classic(ls.v[i].name) : label_name_is_utf8(ls.v[i].name);
         if (named && utf8_valid(ls.v[i].value))
             continue;
-        struct buf quoted = { 0 };
-        go_quote(&quoted, named ? ls.v[i].value : ls.v[i].name);
-        err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what, named ? "value" : "name", quoted.p);
-        buf_deinit(&quoted);
-        return false;
+        return err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what, named ? "value" : "name",
+                       go_quoted(named ? ls.v[i].value : ls.v[i].name).text);
     }
     return true;
 }

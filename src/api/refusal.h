@@ -16,9 +16,7 @@ struct api_refusal {
 /* As Go's %q, for such messages. */
 static inline const char *api_quoted(struct arena *a, struct str s)
 {
-    struct buf b = { 0 };
-    go_quote(&b, s);
-    return arena_str_take(a, &b).p;
+    return go_quote_in(a, s).p;
 }
 
 /* Always false, so that `return api_refuse(...)` reads well. The message must live as long as the request. */

@@ -31,11 +31,7 @@ bool api_duration_parse(struct str s, int64_t *ms, struct err *err)
     }
     if (!is_number && duration_parse(s, ms, err))
         return true;
-    struct buf quoted = { 0 };
-    go_quote(&quoted, s);
-    err_set(err, ERR_INVALID, "cannot parse %.*s to a valid duration%s", STR_ARG(buf_view(&quoted)), is_number ? ". It overflows int64" : "");
-    buf_deinit(&quoted);
-    return false;
+    return err_set(err, ERR_INVALID, "cannot parse %s to a valid duration%s", go_quoted(s).text, is_number ? ". It overflows int64" : "");
 }
 
 bool api_time_parse(struct str s, wall_ms *ms)

@@ -245,10 +245,8 @@ bool check_and_say(const struct config *c, const struct options *o, const struct
         return false;
     struct err secret = { 0 };
     secret_files_check(c, say_secret, &secret);
-    if (secret.code != ERR_NONE) {
-        *err = secret;
-        return false;
-    }
+    if (secret.code != ERR_NONE)
+        return err_copy(err, &secret);
     say_addresses(o, c->alert_half, c->prometheus.present, tls);
     return true;
 }

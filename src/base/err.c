@@ -69,6 +69,12 @@ static void prefix(struct err *err, const char *head)
     memcpy(err->text, text, strlen(text) + 1);
 }
 
+bool err_copy(struct err *err, const struct err *from)
+{
+    *err = *from;
+    return false;
+}
+
 bool err_wrap(struct err *err, const char *fmt, ...)
 {
     char head[ERR_TEXT_MAX];

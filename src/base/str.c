@@ -100,6 +100,41 @@ void str_sort(struct str *v, size_t n)
         qsort(v, n, sizeof *v, by_text);
 }
 
+size_t str_sort_unique(struct str *v, size_t n, size_t limit)
+{
+    size_t kept = 0;
+    str_sort(v, n);
+    for (size_t i = 0; i < n && (limit == 0 || kept < limit); i++)
+        if (kept == 0 || !str_eq(v[kept - 1], v[i]))
+            v[kept++] = v[i];
+    return kept;
+}
+
+size_t str_index(const struct str *v, size_t n, struct str s)
+{
+    size_t i = 0;
+    while (i < n && !str_eq(v[i], s))
+        i++;
+    return i;
+}
+
+bool str_among(const struct str *v, size_t n, struct str s)
+{
+    return str_index(v, n, s) < n;
+}
+
+bool str_list_has(const struct str_list *l, struct str s)
+{
+    return str_among(l->v, l->n, s);
+}
+
+bool str_is_one_of(struct str s, const char *const *words)
+{
+    while (*words && !str_eq(s, str_c(*words)))
+        words++;
+    return *words != NULL;
+}
+
 bool str_starts(struct str s, struct str prefix)
 {
     return s.n >= prefix.n && str_eq(str_of(s.p, prefix.n), prefix);

@@ -35,6 +35,8 @@ static inline bool str_eq(struct str a, struct str b)
 bool str_eq_nocase(struct str a, struct str b); /* ASCII only */
 int str_cmp(struct str a, struct str b);        /* bytes, shorter first on a tie: Go's string order */
 void str_sort(struct str *v, size_t n);         /* in that order */
+/* The same, but each text stays once, and of those the first `limit` (0: all). Returns how many stay. */
+size_t str_sort_unique(struct str *v, size_t n, size_t limit);
 bool str_starts(struct str s, struct str prefix);
 bool str_ends(struct str s, struct str suffix);
 
@@ -54,6 +56,10 @@ struct str_list {
     const struct str *v;
     size_t n;
 };
+size_t str_index(const struct str *v, size_t n, struct str s); /* of the first that equals s; n if none does */
+bool str_among(const struct str *v, size_t n, struct str s);
+bool str_list_has(const struct str_list *l, struct str s);
+bool str_is_one_of(struct str s, const char *const *words); /* which end with NULL */
 
 /* Cuts the text before the first `sep` off *rest into *head; false when *rest was exhausted before the call. The
  * last piece is what follows the last separator, so "a,,b" gives a, "", b; an empty text gives one empty piece. */

@@ -2,6 +2,7 @@
  * valid sequence stands alone as U+FFFD. */
 #include "base/utf8.h"
 
+#include "base/arena.h"
 #include "base/num.h"
 #include "base/unicode_int.h"
 
@@ -256,6 +257,13 @@ void go_quote_rune(struct buf *b, struct str one)
     buf_byte(b, '\'');
     quote_char(b, one, '\'');
     buf_byte(b, '\'');
+}
+
+struct str go_quote_in(struct arena *a, struct str s)
+{
+    struct buf b = { 0 };
+    go_quote(&b, s);
+    return arena_str_take(a, &b);
 }
 
 struct go_quoted go_quoted(struct str s)

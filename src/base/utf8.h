@@ -26,6 +26,8 @@ bool rune_is_white_space(rune r); /* Unicode White_Space */
 
 /* strconv.Quote: double quotes, escapes as Go. */
 void go_quote(struct buf *b, struct str s);
+struct arena;
+struct str go_quote_in(struct arena *a, struct str s); /* the same, as arena_str() gives a text */
 void go_quote_rune(struct buf *b, struct str one); /* the same for the bytes of one character, in single quotes */
 /* The same for the text of an error, and cut as that is: go_quoted(s).text. */
 struct go_quoted {

@@ -280,17 +280,14 @@ static bool block_label_values(struct querier *base, struct str name, const stru
     }
     if (!index_values(&q->block->index, name, STR_EMPTY, values_visit, &w, err))
         return false;
-    if (w.err.code == ERR_NONE)
-        return true;
-    *err = w.err;
-    return false;
+    return w.err.code == ERR_NONE || err_copy(err, &w.err);
 }
 
 static bool names_of_series(struct block_querier *q, const struct matchers *ms, struct strs *out, struct err *err)
 {
     const struct index_reader *ix = &q->block->index;
     struct postings *p = postings_for_matchers(&q->block->index.source, q->base.arena, ms, err);
-    size_t seen_bits = (size_t)ix->symbols_count + 1, capacity = 0, unique = 0;
+    size_t seen_bits = (size_t)ix->symbols_count + 1, capacity = 0;
     bool ok = p != NULL;
     uint64_t *seen = mem_alloc_array(seen_bits / 64 + 1, sizeof *seen);
     while (ok && postings_next(p)) {
@@ -306,13 +303,7 @@ static bool names_of_series(struct block_querier *q, const struct matchers *ms, 
         }
     }
     mem_free(seen);
-    if (ok && out->n)
-        str_sort(out->v, out->n);
-    for (size_t i = 0; ok && i < out->n; i++) { /* version 1 symbols are offsets: not caught above */
-        if (unique == 0 || !str_eq(out->v[unique - 1], out->v[i]))
-            out->v[unique++] = out->v[i];
-    }
-    out->n = unique;
+    out->n = ok ? str_sort_unique(out->v, out->n, 0) : 0; /* version 1 symbols are offsets: not caught above */
     return ok;
 }
 

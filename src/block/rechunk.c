@@ -68,10 +68,7 @@ bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt, const
         }
         raw_samples_push(out, &s);
     }
-    if (own.code == ERR_NONE)
-        return true;
-    *err = own;
-    return false;
+    return own.code == ERR_NONE || err_copy(err, &own);
 }
 
 void raw_forget_hint(struct raw_sample *s, struct arena *a)

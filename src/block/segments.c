@@ -169,10 +169,7 @@ bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks,
         refs[i] = (uint64_t)(w->number - 1) << 32 | file_out_size(&w->out);
         put_chunk(w, &chunks[i]);
     }
-    if (w->out.err.code == ERR_NONE)
-        return true;
-    *err = w->out.err;
-    return false;
+    return w->out.err.code == ERR_NONE || err_copy(err, &w->out.err);
 }
 
 bool segments_writer_finish(struct segments_writer *w, struct err *err)

@@ -233,9 +233,8 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_para
 static bool is_settled(const struct bucket_block *b, int64_t delay_ms, wall_ms now)
 {
     static const struct str own[] = { STR_INIT("compactor"), STR_INIT("compactor.repair"), STR_INIT("bucket.repair") };
-    for (size_t i = 0; i < ARRAY_LEN(own); i++)
-        if (str_eq(b->thanos.source, own[i]))
-            return true;
+    if (str_among(own, ARRAY_LEN(own), b->thanos.source))
+        return true;
     wall_ms since = wire_time_is_zero(b->thanos.uploaded) ? ulid_time(&b->ulid) : wire_time_to_ms(b->thanos.uploaded);
     return delay_ms <= 0 || now - since >= delay_ms;
 }

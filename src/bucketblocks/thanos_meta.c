@@ -2,6 +2,7 @@
 #include "bucketblocks/thanos_meta.h"
 
 #include "base/mem.h"
+#include "http/json_members.h"
 #include "json/reader.h"
 #include "json/writer.h"
 
@@ -11,28 +12,14 @@
 
 static void read_downsample(struct json_reader *r, struct thanos_meta *t)
 {
-    struct str key;
-    jr_object(r);
-    while (jr_member(r, &key)) {
-        if (str_eq(key, STR("resolution")))
-            jr_i64(r, &t->resolution_ms);
-        else
-            jr_skip(r);
-    }
+    members_read(r, (const struct json_member[]){ { "resolution", .number = &t->resolution_ms }, { 0 } }, 0);
 }
 
 static void read_hash(struct json_reader *r, struct arena *a, struct thanos_file *f)
 {
-    struct str key, function = STR_EMPTY, value = STR_EMPTY;
-    jr_object(r);
-    while (jr_member(r, &key)) {
-        if (str_eq(key, STR("hashFunc")))
-            jr_str(r, &function);
-        else if (str_eq(key, STR("value")))
-            jr_str(r, &value);
-        else
-            jr_skip(r);
-    }
+    struct str function = STR_EMPTY, value = STR_EMPTY;
+    const struct json_member members[] = { { "hashFunc", .text = &function }, { "value", .text = &value }, { 0 } };
+    members_read(r, members, 0);
     if (str_eq(function, STR("SHA256")))
         f->sha256 = arena_str(a, value);
 }
@@ -69,16 +56,12 @@ static void read_files(struct json_reader *r, struct arena *a, struct thanos_met
 
 static void read_index_stats(struct json_reader *r, struct thanos_meta *t)
 {
-    struct str key;
-    jr_object(r);
-    while (jr_member(r, &key)) {
-        if (str_eq(key, STR("series_max_size")))
-            jr_i64(r, &t->series_max_bytes);
-        else if (str_eq(key, STR("chunk_max_size")))
-            jr_i64(r, &t->chunk_max_bytes);
-        else
-            jr_skip(r);
-    }
+    const struct json_member members[] = {
+        { "series_max_size", .number = &t->series_max_bytes },
+        { "chunk_max_size", .number = &t->chunk_max_bytes },
+        { 0 },
+    };
+    members_read(r, members, 0);
 }
 
 static void read_upload_time(struct json_reader *r, struct thanos_meta *t)

@@ -165,10 +165,8 @@ bool compactor_round(struct compactor *c, struct err *err)
     aside_end_round(c);
     step_clear(c);
     view_tell_broken(c);
-    if (c->first.code != ERR_NONE) {
-        *err = c->first;
-        return false;
-    }
+    if (c->first.code != ERR_NONE)
+        return err_copy(err, &c->first);
     counter_add(&c->stats.iterations, 1);
     return true;
 }

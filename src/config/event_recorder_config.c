@@ -58,10 +58,7 @@ static const struct bind kafka_fields[] = {
 
 static bool is_one_of(struct str value, const struct str *known, size_t n)
 {
-    for (size_t i = 0; i < n; i++)
-        if (str_eq(value, known[i]))
-            return true;
-    return value.n == 0;
+    return value.n == 0 || str_among(known, n, value);
 }
 
 static bool kafka_check(struct binding *b, void *object, struct err *err)

@@ -96,11 +96,9 @@ static void print_json(struct ctl *c, const struct bucket_blocks *all)
         jw_key(&w, STR("labels"));
         labels_write_json(&w, b->thanos.labels);
         for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
-            jw_key(&w, numbers[k].name);
-            jw_i64(&w, numbers[k].v);
+            jw_kv_i64(&w, numbers[k].name, numbers[k].v);
         }
-        jw_key(&w, STR("marks"));
-        jw_array(&w);
+        jw_key_array(&w, STR("marks"));
         for (int k = 0; k < BLOCK_MARKS; k++)
             if (b->marked[k])
                 jw_str(&w, str_c(mark_names[k]));

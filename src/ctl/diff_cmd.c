@@ -111,8 +111,7 @@ static void print_json(struct ctl *c, const struct difference *v, size_t n)
         jw_key(&w, STR("alert"));
         jw_raw(&w, v[i].alert);
         for (int side = 0; side < 2; side++) {
-            jw_key(&w, keys[side]);
-            jw_array(&w);
+            jw_key_array(&w, keys[side]);
             for (size_t k = 0; k < v[i].receivers[side].n; k++)
                 jw_str(&w, v[i].receivers[side].v[k]);
             jw_array_end(&w);

@@ -429,10 +429,7 @@ bool command_line_parse(struct command_line *cl, const struct command *program, 
 
 bool command_line_given(const struct command_line *cl, struct str name)
 {
-    for (size_t i = 0; i < cl->given.n; i++)
-        if (str_eq(cl->given.v[i], name))
-            return true;
-    return false;
+    return str_among(cl->given.v, cl->given.n, name);
 }
 
 const struct command *command_line_leaf(const struct command_line *cl)

@@ -141,10 +141,8 @@ static bool send_page(struct push *p, struct str text, struct err *err)
         (void)poll(NULL, 0, 1000 << repeats < PAUSE_MS_MAX ? 1000 << repeats : PAUSE_MS_MAX);
     }
     buf_deinit(&packed);
-    if (!ok) {
-        *err = c->err;
-        return false;
-    }
+    if (!ok)
+        return err_copy(err, &c->err);
     return answer.status / 100 == 2 || err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d: %.*s", answer.status,
                                                STR_ARG(str_trim(answer.body)));
 }

@@ -259,8 +259,7 @@ static struct str silence_json(struct ctl *c, const struct shown_silence *s, enu
     jw_object(&w);
     jw_kv(&w, STR("id"), s->id);
     if (form == FORM_SHOWN) {
-        jw_key(&w, STR("status"));
-        jw_object(&w);
+        jw_key_object(&w, STR("status"));
         jw_kv(&w, STR("state"), s->state);
         jw_object_end(&w);
         ctl_write_time(&w, STR("updatedAt"), &s->updated_at);

@@ -81,9 +81,7 @@ bool test_file_bind(struct arena *a, const struct yaml_node *root, struct test_f
         if (out->tests[i].interval_ms == 0)
             out->tests[i].interval_ms = out->interval_ms;
     for (size_t i = 0; i < out->group_order.n; i++)
-        for (size_t k = 0; k < i; k++)
-            if (str_eq(out->group_order.v[i], out->group_order.v[k]))
-                return err_set(err, ERR_INVALID, "group name repeated in evaluation order: %.*s",
-                               STR_ARG(out->group_order.v[i]));
+        if (str_among(out->group_order.v, i, out->group_order.v[i]))
+            return err_set(err, ERR_INVALID, "group name repeated in evaluation order: %.*s", STR_ARG(out->group_order.v[i]));
     return true;
 }

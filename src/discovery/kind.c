@@ -46,10 +46,8 @@ bool kind_check_url(struct binding *b, struct str url, struct err *err)
 
 bool kind_parse_name(struct str text, const char *const *names, const char *refusal, struct str *out, struct err *err)
 {
-    for (size_t i = 0; names[i]; i++)
-        if (str_eq(text, str_c(names[i]))) {
-            *out = text;
-            return true;
-        }
-    return err_set(err, ERR_INVALID, "%s %s", refusal, bind_quote(text).text);
+    if (!str_is_one_of(text, names))
+        return err_set(err, ERR_INVALID, "%s %s", refusal, bind_quote(text).text);
+    *out = text;
+    return true;
 }

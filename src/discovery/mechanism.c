@@ -67,10 +67,8 @@ struct str answer_header(const struct answer *r, struct str name)
 
 bool answer_check(const struct answer *r, struct err *err)
 {
-    if (!r->arrived) {
-        *err = r->err;
-        return false;
-    }
+    if (!r->arrived)
+        return err_copy(err, &r->err);
     return r->status == 200 ||
            err_set(err, ERR_UNAVAILABLE, "server returned HTTP status %d %.*s", r->status,
                                        STR_ARG(http_status_text(r->status)));

@@ -223,10 +223,7 @@ static void place_leave(struct place *p)
 
 static bool is_in(const struct forward_places *places, struct str url)
 {
-    for (size_t i = 0; i < places->urls_count; i++)
-        if (str_eq(places->urls[i], url))
-            return true;
-    return false;
+    return str_among(places->urls, places->urls_count, url);
 }
 
 static struct place *find(const struct forward_io *f, size_t section, struct str url)

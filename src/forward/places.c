@@ -38,9 +38,8 @@ static struct str url_of(struct arena *a, struct labels ls)
 
 static void add_once(struct str *v, size_t *n, struct str url)
 {
-    for (size_t i = 0; i < *n; i++)
-        if (str_eq(v[i], url))
-            return;
+    if (str_among(v, *n, url))
+        return;
     v[(*n)++] = url;
 }
 

@@ -7,13 +7,6 @@
 
 /* ---- what a function wants ---- */
 
-static bool is_one_of(struct str s, const char *const *v)
-{
-    while (*v && !str_eq(s, str_c(*v)))
-        v++;
-    return *v != NULL;
-}
-
 enum view_wish view_wish_of(struct str f)
 {
     static const char *const counters[] = { "increase", "rate", "irate", "resets", "xincrease", "xrate", NULL };
@@ -25,7 +18,7 @@ enum view_wish view_wish_of(struct str f)
         return WISH_COUNT;
     if (str_starts(f, STR("sum_"))) /* not "sum", which wants the samples themselves */
         return WISH_SUM;
-    return is_one_of(f, counters) ? WISH_COUNTER : WISH_AVERAGE;
+    return str_is_one_of(f, counters) ? WISH_COUNTER : WISH_AVERAGE;
 }
 
 static const enum aggregate aggregates[] = { [WISH_COUNT] = AGGR_COUNT, [WISH_SUM] = AGGR_SUM, [WISH_MIN] = AGGR_MIN, [WISH_MAX] = AGGR_MAX,
@@ -40,7 +33,7 @@ int64_t view_resolution(int64_t max_ms, struct str f, int64_t range_ms)
 {
     static const char *const comparing[] = { "rate", "irate", "increase", "delta", "idelta", "deriv", "predict_linear", "holt_winters",
                                              "double_exponential_smoothing", NULL };
-    return range_ms && is_one_of(f, comparing) && max_ms > range_ms / 2 ? range_ms / 2 : max_ms;
+    return range_ms && str_is_one_of(f, comparing) && max_ms > range_ms / 2 ? range_ms / 2 : max_ms;
 }
 
 /* ---- lanes ---- */

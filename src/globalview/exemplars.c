@@ -10,20 +10,13 @@ struct view_exemplar {
     struct labels series;
     struct exemplar x;
 };
-static const struct str_list no_names;
 
 static void add_one(struct view_exemplars *all, struct labels series, struct str message)
 {
-    struct exemplar x = { .has_t = true };
-    struct pb_reader pb;
-    struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1)
-            store_topic_labels(all->arena, f.bytes, &no_names, &x.labels);
-        x.value = f.number == 2 ? pb_f64(&f) : x.value;
-        x.t = f.number == 3 ? pb_i64(&f) : x.t;
-    }
+    struct pb_field f[4];
+    (void)pb_last_fields(message, f, ARRAY_LEN(f));
+    struct exemplar x = { .value = pb_f64(&f[2]), .t = pb_i64(&f[3]), .has_t = true };
+    store_topic_labels(all->arena, f[1].bytes, NULL, &x.labels);
     MEM_RESERVE(all->v, all->capacity, all->n + 1);
     all->v[all->n++] = (struct view_exemplar){ series, x };
 }
@@ -37,7 +30,7 @@ void view_exemplars_add(struct view_exemplars *all, struct str message, const st
     message = arena_str(all->arena, message);
     for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
         set = f.number == 1 ? f.bytes : set;
-    store_topic_labels(all->arena, set, &no_names, &series);
+    store_topic_labels(all->arena, set, NULL, &series);
     if (!matchers_match(ms, series))
         return;
     store_topic_labels(all->arena, set, &all->replica_labels, &series);

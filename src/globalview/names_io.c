@@ -20,9 +20,8 @@ struct found {
 
 static void add(struct found *f, struct str address)
 {
-    for (size_t i = 0; i < f->n; i++)
-        if (str_eq(f->v[i], address))
-            return;
+    if (str_among(f->v, f->n, address))
+        return;
     ARENA_RESERVE(f->arena, f->v, f->capacity, f->n + 1);
     ARENA_RESERVE(f->arena, f->origins, f->origins_capacity, f->n + 1);
     f->origins[f->n] = f->origin;

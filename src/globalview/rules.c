@@ -25,36 +25,24 @@ struct one_group {
 static void read_rule(struct arena *a, struct str message, const struct str_list *without, struct one_rule *r)
 {
     struct pb_reader pb;
-    struct pb_field f = { .bytes = STR_EMPTY };
+    struct pb_field kind, f[12];
     *r = (struct one_rule){ .message = message };
     pb_reader_init(&pb, message);
-    if (!pb_next(&pb, &f))
+    if (!pb_next(&pb, &kind))
         return;
-    r->is_alert = f.number == 2;
-    pb_reader_init(&pb, f.bytes);
-    while (pb_next(&pb, &f)) {
-        uint32_t number = r->is_alert ? f.number : f.number + 100;
-        if (number == 2 || number == 101)
-            r->name = f.bytes;
-        else if (number == 3 || number == 102)
-            r->query = f.bytes;
-        else if (number == 5 || number == 103)
-            store_topic_labels(a, f.bytes, without, &r->labels);
-        else if (number == 11 || number == 107)
-            r->evaluated = store_topic_time(f.bytes);
-        else if (number == 1)
-            r->state = f.value;
-        else if (number == 4)
-            r->duration = pb_f64(&f);
-    }
+    (void)pb_last_fields(kind.bytes, f, ARRAY_LEN(f));
+    r->is_alert = kind.number == 2;
+    r->name = f[r->is_alert ? 2 : 1].bytes;
+    r->query = f[r->is_alert ? 3 : 2].bytes;
+    store_topic_labels(a, f[r->is_alert ? 5 : 3].bytes, without, &r->labels);
+    r->evaluated = store_topic_time(f[r->is_alert ? 11 : 7].bytes);
+    r->state = r->is_alert ? f[1].value : 0;
+    r->duration = r->is_alert ? pb_f64(&f[4]) : 0;
 }
 
 static bool is_listed(const struct str_list *l, struct str s)
 {
-    for (size_t i = 0; i < l->n; i++)
-        if (str_eq(l->v[i], s))
-            return true;
-    return l->n == 0;
+    return l->n == 0 || str_list_has(l, s);
 }
 
 static bool passes(const struct view_rules_filter *f, const struct one_rule *r)

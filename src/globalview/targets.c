@@ -16,24 +16,12 @@ struct one_target {
 
 static void read_target(struct arena *a, struct str message, const struct str_list *without, struct one_target *t)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    *t = (struct one_target){ .message = message };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1)
-            store_topic_labels(a, f.bytes, without, &t->discovered);
-        else if (f.number == 2)
-            store_topic_labels(a, f.bytes, without, &t->labels);
-        else if (f.number == 3)
-            t->pool = f.bytes;
-        else if (f.number == 4)
-            t->url = f.bytes;
-        else if (f.number == 7)
-            t->scraped = store_topic_time(f.bytes);
-        else if (f.number == 9)
-            t->health = f.value;
-    }
+    struct pb_field f[10];
+    (void)pb_last_fields(message, f, ARRAY_LEN(f));
+    *t = (struct one_target){ .message = message, .pool = f[3].bytes, .url = f[4].bytes, .health = f[9].value,
+                              .scraped = store_topic_time(f[7].bytes) };
+    store_topic_labels(a, f[1].bytes, without, &t->discovered);
+    store_topic_labels(a, f[2].bytes, without, &t->labels);
 }
 
 /* ---- order ---- */
@@ -73,8 +61,7 @@ static void write_targets(struct arena *a, const struct str *messages, size_t n,
                 read_target(a, f.bytes, without, &v[count++]);
     if (count)
         qsort(v, count, sizeof *v, compare_targets);
-    jw_key(w, active ? STR("activeTargets") : STR("droppedTargets"));
-    jw_array(w);
+    jw_key_array(w, active ? STR("activeTargets") : STR("droppedTargets"));
     for (size_t i = 0; i < count; i++)
         if (i == 0 || compare(&v[i - 1], &v[i]) != 0)
             store_target_write_json(w, v[i].message, active, without);
@@ -133,8 +120,7 @@ void view_metadata_write(struct arena *a, const struct str *messages, size_t n, 
         qsort(v, count, sizeof *v, compare_metas);
     jw_object(w);
     for (size_t i = 0, end; i < count && limit != 0; i = end, limit -= limit > 0) {
-        jw_key(w, v[i].metric);
-        jw_array(w);
+        jw_key_array(w, v[i].metric);
         for (end = i; end < count && str_eq(v[end].metric, v[i].metric); end++)
             if (end == i || !str_eq(v[end].message, v[end - 1].message))
                 store_meta_write_json(w, v[end].message);

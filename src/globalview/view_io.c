@@ -61,9 +61,8 @@ static struct view_querier *querier_of(const struct querier *q)
 
 static void warn(struct view_querier *q, struct str text)
 {
-    for (size_t i = 0; i < q->warnings_count; i++)
-        if (str_eq(q->warnings[i], text))
-            return;
+    if (str_among(q->warnings, q->warnings_count, text))
+        return;
     MEM_RESERVE(q->warnings, q->warnings_capacity, q->warnings_count + 1);
     q->warnings[q->warnings_count++] = arena_str(q->base.arena, text);
 }
@@ -253,13 +252,9 @@ static struct labels without(struct arena *a, struct labels ls, const struct str
 {
     struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++) {
-        bool keep = true;
-        for (size_t k = 0; k < gone->n; k++)
-            keep &= !str_eq(ls.v[i].name, gone->v[k]);
-        if (keep)
+    for (size_t i = 0; i < ls.n; i++)
+        if (!str_list_has(gone, ls.v[i].name))
             v[n++] = ls.v[i];
-    }
     return (struct labels){ v, n };
 }
 
@@ -382,7 +377,7 @@ static bool texts(struct view_querier *q, enum store_question kind, struct store
 {
     if (!q->from->o.aggregates && !q->from->o.external) /* people are shown the labels of replicas, too */
         r->without = (struct strs){ 0 };
-    size_t count = 0, unique = 0;
+    size_t count = 0;
     if (!ask(q, kind, r, err))
         return false;
     const struct asking a = *q->askings;
@@ -401,11 +396,7 @@ static bool texts(struct view_querier *q, enum store_question kind, struct store
     for (size_t i = 0; i < a.n; i++)
         for (size_t k = 0; k < parts[i].n; k++)
             out->v[out->n++] = parts[i].v[k];
-    str_sort(out->v, out->n);
-    for (size_t i = 0; i < out->n && (!r->limit || unique < r->limit); i++)
-        if (unique == 0 || !str_eq(out->v[unique - 1], out->v[i]))
-            out->v[unique++] = out->v[i];
-    out->n = unique;
+    out->n = str_sort_unique(out->v, out->n, r->limit);
     return true;
 }
 

@@ -39,11 +39,7 @@ static struct str take_line(struct str *rest)
 
 static bool broken(struct err *err, const char *what, struct str line)
 {
-    struct buf q = { 0 };
-    go_quote(&q, str_sub(line, 0, 128));
-    err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: %s %.*s", what, STR_ARG(buf_view(&q)));
-    buf_deinit(&q);
-    return false;
+    return err_set(err, ERR_IO, "net/http: HTTP/1.x transport connection broken: %s %s", what, go_quoted(str_sub(line, 0, 128)).text);
 }
 
 static bool too_long(struct err *err)

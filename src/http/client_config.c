@@ -213,10 +213,7 @@ static bool header_is_reserved(struct str canonical)
         STR_INIT("X-Amz-Security-Token"),
         STR_INIT("X-Amz-Content-Sha256"),
     };
-    for (size_t i = 0; i < ARRAY_LEN(reserved); i++)
-        if (str_eq(reserved[i], canonical))
-            return true;
-    return false;
+    return str_among(reserved, ARRAY_LEN(reserved), canonical);
 }
 
 static bool headers_check(const struct http_client_config *c, struct err *err)

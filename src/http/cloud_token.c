@@ -98,8 +98,7 @@ static void write_head(struct buf *json, struct str certificate, struct str der,
         for (size_t i = 0; i < certificate.n; i++)
             if (!ascii_is_space(certificate.p[i]))
                 buf_byte(&plain, certificate.p[i]);
-        jw_key(&jw, STR("x5c"));
-        jw_array(&jw);
+        jw_key_array(&jw, STR("x5c"));
         jw_str(&jw, buf_view(&plain));
         jw_array_end(&jw);
     }
@@ -117,10 +116,8 @@ static void write_claims(struct buf *json, const struct token_world *w, struct s
     jw_kv(&jw, STR("iss"), client);
     jw_kv(&jw, STR("sub"), client);
     jw_kv(&jw, STR("jti"), w->id);
-    jw_key(&jw, STR("nbf"));
-    jw_i64(&jw, w->now.s);
-    jw_key(&jw, STR("exp"));
-    jw_i64(&jw, w->now.s + ASSERTION_S);
+    jw_kv_i64(&jw, STR("nbf"), w->now.s);
+    jw_kv_i64(&jw, STR("exp"), w->now.s + ASSERTION_S);
     jw_object_end(&jw);
 }
 
@@ -200,8 +197,7 @@ static bool find_file(const struct token_world *w, struct str path, struct str *
     path = arena_printf(w->arena, "%.*s/.config/gcloud/application_default_credentials.json", STR_ARG(home));
     if (!home.n || w->read_file(w->arg, path, text, &missing) || missing.code == ERR_NOT_FOUND)
         return true;
-    *err = missing;
-    return false;
+    return err_copy(err, &missing);
 }
 
 /* The form that makes a token of what a file of credentials holds. */

@@ -157,8 +157,7 @@ static void claim_time(struct json_writer *w, const struct http_oauth2_config *c
 {
     if (has_claim(c, name))
         return;
-    jw_key(w, name);
-    jw_i64(w, unix_s);
+    jw_kv_i64(w, name, unix_s);
 }
 
 /* The configured claims replace ours of the same name. */

@@ -45,11 +45,7 @@ static void escape(struct buf *b, struct str s, enum part part)
 
 static bool bad_text(struct err *err, const char *before, struct str what, const char *after)
 {
-    struct buf quoted = { 0 };
-    go_quote(&quoted, what);
-    err_set(err, ERR_INVALID, "%s%.*s%s", before, STR_ARG(buf_view(&quoted)), after);
-    buf_deinit(&quoted);
-    return false;
+    return err_set(err, ERR_INVALID, "%s%s%s", before, go_quoted(what).text, after);
 }
 
 static bool bad_escape(struct err *err, struct str s)
@@ -342,13 +338,8 @@ static bool parse_named(struct arena *a, struct str s, bool request, struct http
         named = s;
         ok = set_decoded(a, fragment, FRAGMENT, &r.fragment, &r.raw_fragment, err);
     }
-    if (!ok) {
-        struct buf q = { 0 };
-        go_quote(&q, named);
-        err_wrap(err, "parse %.*s", STR_ARG(buf_view(&q)));
-        buf_deinit(&q);
-        return false;
-    }
+    if (!ok)
+        return err_wrap(err, "parse %s", go_quoted(named).text);
     *u = r;
     return true;
 }

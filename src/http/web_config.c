@@ -34,21 +34,13 @@ static const struct str curves[] = {
     STR_INIT("X25519"),
 };
 
-static bool in_list(const struct str *list, size_t n, struct str name)
-{
-    for (size_t i = 0; i < n; i++)
-        if (str_eq(list[i], name))
-            return true;
-    return false;
-}
-
 /* Names are refused while the list is read, as upstream does. */
 static enum bind_result read_names(struct binding *b, const struct yaml_node *node, struct str_list *out,
                                    const struct str *known, size_t known_count, const char *what)
 {
     enum bind_result r = bind_read_strs(b, node, out);
     for (size_t i = 0; r == BIND_OK && i < out->n; i++)
-        if (!in_list(known, known_count, out->v[i]))
+        if (!str_among(known, known_count, out->v[i]))
             r = bind_fail(b, node, "unknown %s: %.*s", what, STR_ARG(out->v[i]));
     return r;
 }

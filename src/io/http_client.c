@@ -600,11 +600,8 @@ static bool parse_target(struct http_call_state *s, struct str text, struct err 
         return false;
     }
     s->has_url = true;
-    if (!str_eq(s->url.scheme, STR("http")) && !str_eq(s->url.scheme, STR("https"))) {
-        struct buf b = { 0 };
-        go_quote(&b, s->url.scheme);
-        return err_set(err, ERR_INVALID, "unsupported protocol scheme %s", arena_str_take(&s->arena, &b).p);
-    }
+    if (!str_eq(s->url.scheme, STR("http")) && !str_eq(s->url.scheme, STR("https")))
+        return err_set(err, ERR_INVALID, "unsupported protocol scheme %s", go_quoted(s->url.scheme).text);
     return s->url.host.n > 0 || err_set(err, ERR_INVALID, "http: no Host in request URL");
 }
 

@@ -68,10 +68,7 @@ static bool san_allowed(void *arg, int type, struct str name)
 {
     const struct tls_server *s = arg;
     (void)type;
-    for (size_t i = 0; i < s->allowed_sans_count; i++)
-        if (str_eq(s->allowed_sans[i], name))
-            return true;
-    return false;
+    return str_among(s->allowed_sans, s->allowed_sans_count, name);
 }
 
 /* The server's verdict on a client: 0 is good. */

@@ -625,13 +625,10 @@ static bool finish(struct json_reader *r, bool of_text, struct err *err)
         json_reader_init(&whole, r->text, r->arena);
         if (jr_skip(&whole))
             check_end(&whole, of_text);
-        if (whole.syntax) {
-            *err = whole.err;
-            return false;
-        }
+        if (whole.syntax)
+            return err_copy(err, &whole.err);
     }
-    *err = r->err;
-    return false;
+    return err_copy(err, &r->err);
 }
 
 bool jr_finish(struct json_reader *r, struct err *err)

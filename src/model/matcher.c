@@ -92,10 +92,8 @@ static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool
     struct err utf8_err = { 0 }, classic_err = { 0 };
     bool utf8_ok = parse_with(matchers_parse_utf8, a, text, one, &utf8, &utf8_err);
     bool classic_ok = parse_with(matchers_parse_classic, a, text, one, &classic, &classic_err);
-    if (!utf8_ok && !classic_ok) {
-        *err = classic_err;
-        return false;
-    }
+    if (!utf8_ok && !classic_ok)
+        return err_copy(err, &classic_err);
 
     bool disagreement = utf8_ok && classic_ok && !matchers_eq(&utf8, &classic);
     if (notice != NULL) {

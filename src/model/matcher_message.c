@@ -7,24 +7,15 @@ _Static_assert(MATCH_EQ == 0 && MATCH_NE == 1 && MATCH_RE == 2 && MATCH_NRE == 3
 
 bool matcher_message_read(struct str message, struct matcher *m, struct err *err)
 {
-    struct str name = STR_EMPTY, value = STR_EMPTY;
-    struct pb_reader pb;
-    struct pb_field f;
-    uint64_t type = 0;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        type = f.number == 1 ? f.value : type;
-        name = f.number == 2 ? f.bytes : name;
-        value = f.number == 3 ? f.bytes : value;
-    }
-    if (pb.failed)
+    struct pb_field f[4];
+    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
         return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
-    if (type > MATCH_NRE)
+    if (f[1].value > MATCH_NRE)
         return err_set(err, ERR_INVALID, "invalid matcher type");
-    *m = (struct matcher){ .op = (enum match_op)type, .name = name, .value = value };
+    *m = (struct matcher){ .op = (enum match_op)f[1].value, .name = f[2].bytes, .value = f[3].bytes };
     if (m->op == MATCH_EQ || m->op == MATCH_NE)
         return true;
-    m->re = regex_compile(value, REGEX_ANCHORED | REGEX_DOTALL, err); /* as PromQL has it, where they come from */
+    m->re = regex_compile(m->value, REGEX_ANCHORED | REGEX_DOTALL, err); /* as PromQL has it, where they come from */
     return m->re != NULL;
 }
 

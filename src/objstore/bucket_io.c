@@ -119,10 +119,7 @@ bool bucket_exists(struct bucket *b, struct str name, bool *there, struct err *e
     struct bucket_object o;
     struct err why = { 0 };
     *there = bucket_stat(b, name, &o, &why);
-    if (*there || why.code == ERR_NOT_FOUND)
-        return true;
-    *err = why;
-    return false;
+    return *there || why.code == ERR_NOT_FOUND || err_copy(err, &why);
 }
 
 bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err *err)

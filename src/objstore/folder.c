@@ -185,11 +185,7 @@ static bool folder_remove(struct bucket *b, struct str name, struct err *err)
         p = parent_of(p);
     }
     buf_deinit(&path);
-    if (!ok && why.code != ERR_NOT_FOUND) {
-        *err = why;
-        return false;
-    }
-    return true;
+    return ok || why.code == ERR_NOT_FOUND || err_copy(err, &why);
 }
 
 /* ---- lists ---- */

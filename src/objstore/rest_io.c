@@ -168,10 +168,8 @@ static bool send(struct rest_bucket *r, struct flight *v, size_t n, struct err *
         const struct err *why = failure(v, n);
         if (!why)
             return true;
-        if (why->code != ERR_UNAVAILABLE || left-- <= 0) {
-            *err = *why;
-            return false;
-        }
+        if (why->code != ERR_UNAVAILABLE || left-- <= 0)
+            return err_copy(err, why);
         if (!http_blocking_pause(r->blocking, pause, &r->base.stopped))
             return err_set(err, ERR_CANCELLED, "stopped");
         pause = pause * 2 < pause_max ? pause * 2 : pause_max;
@@ -303,8 +301,7 @@ static bool rest_remove(struct bucket *b, struct str name, struct err *err)
     struct err why = { 0 };
     if (tell(b, &(struct rest_ask){ .kind = REST_REMOVES, .method = "DELETE", .name = name }, &why) || why.code == ERR_NOT_FOUND)
         return true;
-    *err = why;
-    return false;
+    return err_copy(err, &why);
 }
 
 static bool put_whole(struct bucket *b, const struct flight *whole, struct err *err)

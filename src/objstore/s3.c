@@ -48,17 +48,10 @@ static const struct bind fields[] = {
 };
 const struct bind_type s3_config_bind = BIND_TYPE("s3.Config", struct s3_config, fields);
 
-static bool one_of(struct str s, const char *const *v)
-{
-    while (*v && !str_eq(s, str_c(*v)))
-        v++;
-    return *v != NULL;
-}
-
 static bool check_sse(const struct s3_sse_config *c, struct err *err)
 {
     static const char *const types[] = { "", "SSE-S3", "SSE-KMS", "SSE-C", NULL };
-    if (!one_of(c->type, types))
+    if (!str_is_one_of(c->type, types))
         return err_set(err, ERR_INVALID, "Unsupported type \"%.*s\" was provided. Supported types are SSE-S3, SSE-KMS, SSE-C", STR_ARG(c->type));
     if (str_eq(c->type, STR("SSE-KMS")) && c->kms_key_id.n == 0)
         return err_set(err, ERR_INVALID, "kms_key_id must be set if sse_config.type is set to 'SSE-KMS'");
@@ -70,7 +63,7 @@ static bool check_sse(const struct s3_sse_config *c, struct err *err)
 bool s3_config_check(const struct s3_config *c, struct err *err)
 {
     static const char *const versions[] = { "", "v1", "v2", NULL }, *const lookups[] = { "", "auto", "virtual-hosted", "path", NULL };
-    if (!one_of(c->bucket_lookup_type, lookups))
+    if (!str_is_one_of(c->bucket_lookup_type, lookups))
         return err_set(err, ERR_INVALID, "unsupported bucket lookup type: %.*s", STR_ARG(c->bucket_lookup_type));
     if (c->endpoint.n == 0)
         return err_set(err, ERR_INVALID, "no s3 endpoint in config file");
@@ -84,7 +77,7 @@ bool s3_config_check(const struct s3_config *c, struct err *err)
                                          "present in config or envvars/IAM should be used.");
     if (str_contains(c->endpoint, STR("/")))
         return err_set(err, ERR_INVALID, "Endpoint url cannot have fully qualified paths.");
-    if (!one_of(c->list_objects_version, versions))
+    if (!str_is_one_of(c->list_objects_version, versions))
         return err_set(err, ERR_INVALID, "Initialize s3 client list objects version: Unsupported version \"%.*s\" was provided. Supported "
                                          "values are v1, v2", STR_ARG(c->list_objects_version));
     return check_sse(&c->sse_config, err);

@@ -22,8 +22,7 @@ static void write_origin(void *arg, struct json_writer *w)
 {
     const struct http_request *req = ((const struct api_call *)arg)->req;
     size_t colon = str_rfind_byte(req->peer, ':');
-    jw_key(w, STR("httpRequest"));
-    jw_object(w);
+    jw_key_object(w, STR("httpRequest"));
     jw_kv(w, STR("clientIP"), colon == STR_NPOS ? req->peer : str_sub(req->peer, 0, colon));
     jw_kv(w, STR("method"), req->method);
     jw_kv(w, STR("path"), req->path);

@@ -114,13 +114,11 @@ static void write_line(struct buf *line, const struct query_ran *q)
     write_instant(&w, "time", clock_wall_ms());
     jw_kv(&w, STR("level"), STR("INFO"));
     jw_kv(&w, STR("msg"), STR("promql query logged"));
-    jw_key(&w, STR("params"));
-    jw_object(&w);
+    jw_key_object(&w, STR("params"));
     write_instant(&w, "end", q->end_ms);
     jw_kv(&w, STR("query"), q->query);
     write_instant(&w, "start", q->start_ms);
-    jw_key(&w, STR("step"));
-    jw_i64(&w, q->step_ms / 1000);
+    jw_kv_i64(&w, STR("step"), q->step_ms / 1000);
     jw_object_end(&w);
     if (q->failed)
         jw_kv(&w, STR("error"), err_text(q->failed));

@@ -71,8 +71,7 @@ static size_t query_begins(void *arg, struct str query)
 static void write_origin(void *arg, struct json_writer *w)
 {
     const struct rule_report *r = arg;
-    jw_key(w, STR("ruleGroup"));
-    jw_object(w);
+    jw_key_object(w, STR("ruleGroup"));
     jw_kv(w, STR("file"), r->file);
     jw_kv(w, STR("name"), r->group);
     jw_object_end(w);

@@ -104,11 +104,9 @@ struct str feature_list_json(struct arena *a, const struct options *o, const str
         if (first && i)
             jw_object_end(&w);
         if (first) {
-            jw_key(&w, str_c(l->v[i].category));
-            jw_object(&w);
+            jw_key_object(&w, str_c(l->v[i].category));
         }
-        jw_key(&w, l->v[i].name);
-        jw_bool(&w, l->v[i].on);
+        jw_kv_bool(&w, l->v[i].name, l->v[i].on);
     }
     jw_object_end(&w);
     jw_object_end(&w);

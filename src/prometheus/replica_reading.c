@@ -123,9 +123,8 @@ static struct matchers *replicas_of(struct arena *a, struct labels external, str
     *ms = (struct matchers){ arena_alloc_array(a, external.n, sizeof *ms->v), external.n };
     for (size_t i = 0; i < external.n; i++) {
         ms->v[i] = (struct matcher){ .op = MATCH_EQ, .name = external.v[i].name, .value = external.v[i].value };
-        for (size_t k = 0; k < replica_labels.n; k++)
-            if (str_eq(replica_labels.v[k], external.v[i].name))
-                ms->v[i].op = MATCH_NE;
+        if (str_among(replica_labels.v, replica_labels.n, external.v[i].name))
+            ms->v[i].op = MATCH_NE;
     }
     return ms;
 }

@@ -88,8 +88,7 @@ size_t active_log_begin(struct active_log *l, struct str query, wall_ms now)
         json_writer_init(&w, &b);
         jw_object(&w);
         jw_kv(&w, STR("query"), shown);
-        jw_key(&w, STR("timestamp_sec"));
-        jw_i64(&w, now / 1000);
+        jw_kv_i64(&w, STR("timestamp_sec"), now / 1000);
         jw_object_end(&w);
         buf_byte(&b, ',');
         if (b.n < SLOT_BYTES)

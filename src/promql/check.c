@@ -72,14 +72,6 @@ static bool check_aggregate(struct parser *p, struct promql_node *n)
                         n->u.aggregate.op == AGG_COUNT_VALUES ? PROMQL_STRING : PROMQL_SCALAR, "aggregation parameter");
 }
 
-static bool in_list(const struct str_list *l, struct str s)
-{
-    for (size_t i = 0; i < l->n; i++)
-        if (str_eq(l->v[i], s))
-            return true;
-    return false;
-}
-
 static bool check_binary(struct parser *p, struct promql_node *n)
 {
     struct promql_node *l = n->u.binary.l, *r = n->u.binary.r;
@@ -93,7 +85,7 @@ static bool check_binary(struct parser *p, struct promql_node *n)
         return parse_fail(p, n->u.binary.op_at, "comparisons between scalars must use BOOL modifier");
     if (m->on)
         for (size_t i = 0; i < m->labels.n; i++)
-            if (in_list(&m->include, m->labels.v[i]))
+            if (str_list_has(&m->include, m->labels.v[i]))
                 return parse_fail(p, n->u.binary.op_at, "label \"%.*s\" must not occur in ON and GROUP clause at once",
                                   STR_ARG(m->labels.v[i]));
     if (promql_op_is_set(op) && m->card != CARD_MANY_TO_MANY)

@@ -137,9 +137,7 @@ void notes_finish(struct eval *ev, bool warnings, struct str_list *out)
 
 const char *note_quoted(struct eval *ev, struct str s)
 {
-    struct buf b = { 0 };
-    go_quote(&b, s);
-    return arena_str_take(ev->a, &b).p;
+    return go_quote_in(ev->a, s).p;
 }
 
 const char *note_labels(struct eval *ev, struct labels ls)

@@ -6,8 +6,7 @@
 
 static void write_labels(struct json_writer *w, struct str key, const struct str_list *l)
 {
-    jw_key(w, key);
-    jw_array(w);
+    jw_key_array(w, key);
     for (size_t i = 0; i < l->n; i++)
         jw_str(w, l->v[i]);
     jw_array_end(w);
@@ -48,8 +47,7 @@ static void write_operation(struct json_writer *w, const struct promql_node *n, 
     jw_kv(w, STR("op"), what == DUR_OP ? promql_op_text(n->u.duration.op) : names[what]);
     write_operand(w, STR("lhs"), unary ? NULL : n->u.duration.l);
     write_operand(w, STR("rhs"), unary ? n->u.duration.l : n->u.duration.r);
-    jw_key(w, STR("wrapped"));
-    jw_bool(w, wrapped);
+    jw_kv_bool(w, STR("wrapped"), wrapped);
     jw_object_end(w);
 }
 
@@ -63,8 +61,7 @@ static void write_operand(struct json_writer *w, struct str key, const struct pr
         jw_object(w);
         jw_kv(w, STR("type"), STR("numberLiteral"));
         write_number(w, STR("val"), v);
-        jw_key(w, STR("duration"));
-        jw_bool(w, number->u.number.is_duration);
+        jw_kv_bool(w, STR("duration"), number->u.number.is_duration);
         jw_object_end(w);
         return;
     }
@@ -80,8 +77,7 @@ static void write_duration(struct json_writer *w, struct str key, struct str exp
 {
     double v;
     bool is_number = number_of(d->expr, &v);
-    jw_key(w, key);
-    jw_i64(w, is_number ? (int64_t)(v * 1000) : d->ms);
+    jw_kv_i64(w, key, is_number ? (int64_t)(v * 1000) : d->ms);
     write_operand(w, expr_key, is_number ? NULL : d->expr);
 }
 
@@ -102,8 +98,7 @@ static void write_place(struct json_writer *w, const struct promql_place *p)
 
 static void write_matchers(struct json_writer *w, const struct matchers *ms)
 {
-    jw_key(w, STR("matchers"));
-    jw_array(w);
+    jw_key_array(w, STR("matchers"));
     for (size_t i = 0; i < ms->n; i++) {
         jw_object(w);
         jw_kv(w, STR("name"), ms->v[i].name);
@@ -117,10 +112,8 @@ static void write_matchers(struct json_writer *w, const struct matchers *ms)
 static void write_selector(struct json_writer *w, const struct promql_selector *s)
 {
     write_place(w, &s->place);
-    jw_key(w, STR("anchored"));
-    jw_bool(w, s->place.anchored);
-    jw_key(w, STR("smoothed"));
-    jw_bool(w, s->place.smoothed);
+    jw_kv_bool(w, STR("anchored"), s->place.anchored);
+    jw_kv_bool(w, STR("smoothed"), s->place.smoothed);
     write_matchers(w, &s->matchers);
 }
 
@@ -137,11 +130,9 @@ static void write_matching(struct json_writer *w, const struct promql_node *n)
     jw_object(w);
     jw_kv(w, STR("card"), cards[m->card]);
     write_labels(w, STR("labels"), &m->labels);
-    jw_key(w, STR("on"));
-    jw_bool(w, m->on);
+    jw_kv_bool(w, STR("on"), m->on);
     write_labels(w, STR("include"), &m->include);
-    jw_key(w, STR("fillValues"));
-    jw_object(w);
+    jw_key_object(w, STR("fillValues"));
     const struct str keys[] = { STR("lhs"), STR("rhs") };
     const bool has[] = { m->fill_left, m->fill_right };
     const double values[] = { m->fill_left_value, m->fill_right_value };
@@ -158,16 +149,13 @@ static void write_matching(struct json_writer *w, const struct promql_node *n)
 
 static void write_function(struct json_writer *w, const struct promql_function *fn)
 {
-    jw_key(w, STR("func"));
-    jw_object(w);
+    jw_key_object(w, STR("func"));
     jw_kv(w, STR("name"), str_c(fn->name));
-    jw_key(w, STR("argTypes"));
-    jw_array(w);
+    jw_key_array(w, STR("argTypes"));
     for (size_t i = 0; i < fn->args_count; i++)
         jw_str(w, promql_type_text(fn->args[i]));
     jw_array_end(w);
-    jw_key(w, STR("variadic"));
-    jw_i64(w, fn->variadic);
+    jw_kv_i64(w, STR("variadic"), fn->variadic);
     jw_kv(w, STR("returnType"), promql_type_text(fn->returns));
     jw_object_end(w);
 }
@@ -226,14 +214,12 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n)
         write_child(w, STR("lhs"), n->u.binary.l);
         write_child(w, STR("rhs"), n->u.binary.r);
         write_matching(w, n);
-        jw_key(w, STR("bool"));
-        jw_bool(w, n->u.binary.return_bool);
+        jw_kv_bool(w, STR("bool"), n->u.binary.return_bool);
         break;
     case NODE_CALL:
         jw_kv(w, STR("type"), STR("call"));
         write_function(w, n->u.call.fn);
-        jw_key(w, STR("args"));
-        jw_array(w);
+        jw_key_array(w, STR("args"));
         for (size_t i = 0; i < n->u.call.args_count; i++)
             promql_print_json(w, n->u.call.args[i]);
         jw_array_end(w);
@@ -244,8 +230,7 @@ void promql_print_json(struct json_writer *w, const struct promql_node *n)
         write_child(w, STR("expr"), n->u.aggregate.expr);
         write_child(w, STR("param"), n->u.aggregate.param);
         write_labels(w, STR("grouping"), &n->u.aggregate.grouping);
-        jw_key(w, STR("without"));
-        jw_bool(w, n->u.aggregate.without);
+        jw_kv_bool(w, STR("without"), n->u.aggregate.without);
         break;
     case NODE_DURATION: break; /* stands in [] and after offset only: write_duration() */
     }

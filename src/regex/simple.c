@@ -189,11 +189,7 @@ static bool parse_set(struct parser *p, struct simple_regex *out)
     struct set set;
     if (!parse_alternatives(p, &set) || p->pos != p->text.n)
         return false;
-    str_sort(set.v, set.n);
-    size_t unique = 0;
-    for (size_t i = 0; i < set.n; i++)
-        if (unique == 0 || !str_eq(set.v[i], set.v[unique - 1]))
-            set.v[unique++] = set.v[i];
+    const size_t unique = str_sort_unique(set.v, set.n, 0);
     out->kind = SIMPLE_SET;
     out->literals = set.v;
     out->literals_count = unique;

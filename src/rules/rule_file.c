@@ -101,9 +101,7 @@ static void PRINTF_LIKE(2, 3) refuse(struct check *c, const char *fmt, ...)
 
 static struct str quoted(struct check *c, struct str s)
 {
-    struct buf b = { 0 };
-    go_quote(&b, s);
-    return arena_str_take(&c->f->arena, &b);
+    return go_quote_in(&c->f->arena, s);
 }
 
 /* `at` and `other`: where; NULL: upstream names no place. */

@@ -590,10 +590,7 @@ static void ask_by_line(struct scrape *s)
 /* `Get "http://x": `, as Go has it for what went wrong before the answer began. */
 static void name_request(const struct scrape *s, struct err *err)
 {
-    struct buf url = { 0 };
-    go_quote(&url, s->target->url);
-    err_wrap(err, "Get %.*s", STR_ARG(buf_view(&url)));
-    buf_deinit(&url);
+    err_wrap(err, "Get %s", go_quoted(s->target->url).text);
 }
 
 static void line_done(void *arg, enum http_line_end end, const struct http_answer *a, const struct err *why)

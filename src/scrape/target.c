@@ -82,13 +82,6 @@ struct labels target_discovered(const struct scrape_config *config, const struct
 
 /* ---- what can be a target ---- */
 
-static struct str quoted(struct arena *a, struct str s)
-{
-    struct buf b = { 0 };
-    go_quote(&b, s);
-    return arena_str_take(a, &b);
-}
-
 static bool read_duration(struct labels ls, struct str name, const char *what, int64_t *ms, struct err *err)
 {
     if (!duration_parse(labels_get(ls, name), ms, err))
@@ -112,17 +105,17 @@ static bool check(struct labels ls, struct arena *a, struct err *err)
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "no address");
     if (str_find_byte(address, '/') != STR_NPOS)
-        return err_set(err, ERR_INVALID, "%.*s is not a valid hostname", STR_ARG(quoted(a, address)));
+        return err_set(err, ERR_INVALID, "%.*s is not a valid hostname", STR_ARG(go_quote_in(a, address)));
     if (!read_duration(ls, INTERVAL, "interval", &interval, err) || !read_duration(ls, TIMEOUT, "timeout", &timeout, err))
         return false;
     if (timeout > interval)
         return err_set(err, ERR_INVALID, "scrape timeout cannot be greater than scrape interval (%.*s > %.*s)",
-                       STR_ARG(quoted(a, labels_get(ls, TIMEOUT))), STR_ARG(quoted(a, labels_get(ls, INTERVAL))));
+                       STR_ARG(go_quote_in(a, labels_get(ls, TIMEOUT))), STR_ARG(go_quote_in(a, labels_get(ls, INTERVAL))));
     for (size_t i = 0; i < ARRAY_LEN(bools); i++) {
         struct str v = labels_get(ls, bools[i].name);
         if (v.n && !num_parse_bool(v, &ignored))
             return err_set(err, ERR_INVALID, "error parsing %s: strconv.ParseBool: parsing %.*s: invalid syntax",
-                           bools[i].what, STR_ARG(quoted(a, v)));
+                           bools[i].what, STR_ARG(go_quote_in(a, v)));
     }
     return true;
 }
@@ -142,8 +135,8 @@ bool target_labels(const struct scrape_config *config, struct labels discovered,
         if (str_starts(ls.v[i].name, STR("__meta_")))
             continue;
         if (!utf8_valid(ls.v[i].value))
-            return err_set(err, ERR_INVALID, "invalid label value for %.*s: %.*s", STR_ARG(quoted(a, ls.v[i].name)),
-                           STR_ARG(quoted(a, ls.v[i].value)));
+            return err_set(err, ERR_INVALID, "invalid label value for %.*s: %.*s", STR_ARG(go_quote_in(a, ls.v[i].name)),
+                           STR_ARG(go_quote_in(a, ls.v[i].value)));
         v[n++] = ls.v[i];
     }
     if (!labels_has(ls, STR("instance")))

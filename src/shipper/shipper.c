@@ -378,8 +378,7 @@ bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool 
     if (first.code == ERR_NONE)
         return true;
     counter_add(&s->stats.round_failures, 1);
-    *err = first;
-    return false;
+    return err_copy(err, &first);
 }
 
 /* ---- life ---- */

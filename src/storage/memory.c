@@ -374,7 +374,7 @@ static struct strs list_labels(struct querier *q, const struct str *name, const 
 {
     const struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
     struct strs all = { 0 };
-    size_t capacity = 0, n = 0;
+    size_t capacity = 0;
     for (size_t i = 0; i < st->n; i++) {
         const struct labels ls = st->series[i]->labels;
         if (ms && !matchers_match(ms, ls))
@@ -384,11 +384,7 @@ static struct strs list_labels(struct querier *q, const struct str *name, const 
             if (!name || str_eq(ls.v[k].name, *name))
                 all.v[all.n++] = name ? ls.v[k].value : ls.v[k].name;
     }
-    str_sort(all.v, all.n);
-    for (size_t i = 0; i < all.n && (limit == 0 || n < limit); i++)
-        if (n == 0 || !str_eq(all.v[n - 1], all.v[i]))
-            all.v[n++] = all.v[i];
-    return (struct strs){ all.v, n };
+    return (struct strs){ all.v, str_sort_unique(all.v, all.n, limit) };
 }
 
 static bool memory_label_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,

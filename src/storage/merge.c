@@ -335,10 +335,8 @@ static bool merged_next(struct series_set *set, struct series **out, struct err 
 {
     struct merged_set *m = container_of(set, struct merged_set, base);
     *out = NULL;
-    if (m->failed.code != ERR_NONE) {
-        *err = m->failed;
-        return false;
-    }
+    if (m->failed.code != ERR_NONE)
+        return err_copy(err, &m->failed);
     bool ok = m->started || merged_start(m, &m->failed);
     if (ok && m->n) {
         struct labels labels = m->heads[0].series->labels;
@@ -350,9 +348,7 @@ static bool merged_next(struct series_set *set, struct series **out, struct err 
         if (ok)
             *out = merge_parts(m->arena, m->equal, n);
     }
-    if (!ok)
-        *err = m->failed;
-    return ok;
+    return ok || err_copy(err, &m->failed);
 }
 
 static const struct series_set_ops merged_set_ops = { .next = merged_next };
@@ -410,8 +406,7 @@ static bool tolerate(struct merged_querier *m, struct merged_source *s, const st
             s->warning = arena_str(m->base.arena, err_text(own));
         return true;
     }
-    *err = *own;
-    return false;
+    return err_copy(err, own);
 }
 
 static bool merged_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
@@ -545,9 +540,8 @@ static void merged_close(struct querier *q)
 
 static void add_warning(struct strs *to, struct str text)
 {
-    for (size_t i = 0; i < to->n; i++)
-        if (str_eq(to->v[i], text))
-            return;
+    if (str_among(to->v, to->n, text))
+        return;
     to->v[to->n++] = text;
 }
 

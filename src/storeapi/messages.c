@@ -149,26 +149,19 @@ void store_request_write(struct buf *out, enum store_question kind, const struct
 static bool names(struct str shard, struct str name)
 {
     struct pb_reader pb;
-    struct pb_field f;
     pb_reader_init(&pb, shard);
-    while (pb_next(&pb, &f))
-        if (f.number == 4 && str_eq(f.bytes, name))
+    for (struct str one; pb_next_bytes(&pb, 4, &one);)
+        if (str_eq(one, name))
             return true;
     return false;
 }
 
 bool store_request_wants(const struct store_request *q, struct labels series)
 {
-    struct pb_reader pb;
-    struct pb_field f;
-    uint64_t index = 0, total = 0;
-    bool by = false;
-    pb_reader_init(&pb, q->shard_of);
-    while (pb_next(&pb, &f)) {
-        index = f.number == 1 ? f.value : index;
-        total = f.number == 2 ? f.value : total;
-        by = f.number == 3 ? pb_bool(&f) : by;
-    }
+    struct pb_field f[4];
+    (void)pb_last_fields(q->shard_of, f, ARRAY_LEN(f));
+    const uint64_t index = f[1].value, total = f[2].value;
+    const bool by = pb_bool(&f[3]);
     if (total == 0 || total > INT64_MAX)
         return true;
     struct xxh64_stream x;
@@ -316,13 +309,12 @@ bool store_chunk_next(struct str *rest, struct store_chunk *c, bool *failed)
 {
     struct pb_reader pb, chunk;
     struct pb_field f;
+    struct str message;
     pb_reader_init(&pb, *rest);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 2 || f.type != PB_LEN)
-            continue;
+    if (pb_next_bytes(&pb, 2, &message)) {
         *rest = pb.rest;
         *c = (struct store_chunk){ 0 };
-        pb_reader_init(&chunk, f.bytes);
+        pb_reader_init(&chunk, message);
         while (pb_next(&chunk, &f)) {
             c->mint = f.number == 1 ? pb_i64(&f) : c->mint;
             c->maxt = f.number == 2 ? pb_i64(&f) : c->maxt;

@@ -54,14 +54,6 @@ struct serving {
     bool gone;
 };
 
-static bool is_in(const struct strs *v, struct str s)
-{
-    for (size_t i = 0; i < v->n; i++)
-        if (str_eq(v->v[i], s))
-            return true;
-    return false;
-}
-
 /* What is left to ask of a part once its external labels have answered for themselves. False: they do not match. */
 static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct labels external, struct matchers *own)
 {
@@ -87,7 +79,7 @@ static struct labels final_labels(struct arena *a, struct labels own, struct lab
         const struct label *l = order < 0 ? &own.v[i] : &external.v[k];
         i += order <= 0;
         k += order >= 0;
-        if (!is_in(without, l->name))
+        if (!str_among(without->v, without->n, l->name))
             v[n++] = *l;
     }
     return (struct labels){ v, n };
@@ -347,10 +339,10 @@ static bool names_of_part(struct serving *s, const struct store_part *p, const s
     if (!querier_label_names(p->querier, own, 0, &names, err))
         return false;
     for (size_t i = 0; i < names.n; i++)
-        if (!is_in(&s->q.without, names.v[i]))
+        if (!str_among(s->q.without.v, s->q.without.n, names.v[i]))
             add_text(out, names.v[i]);
     for (size_t i = 0; names.n && i < p->external.n; i++)
-        if (!is_in(&s->q.without, p->external.v[i].name))
+        if (!str_among(s->q.without.v, s->q.without.n, p->external.v[i].name))
             add_text(out, p->external.v[i].name);
     return true;
 }
@@ -359,7 +351,7 @@ static bool values_of_part(struct serving *s, const struct store_part *p, const 
 {
     struct strs found;
     bool external = labels_has(p->external, s->q.label);
-    if (is_in(&s->q.without, s->q.label))
+    if (str_among(s->q.without.v, s->q.without.n, s->q.label))
         return true;
     if (external ? !querier_label_names(p->querier, own, 1, &found, err)
                  : !querier_label_values(p->querier, s->q.label, own, s->q.limit, &found, err))
@@ -393,13 +385,8 @@ static bool serve_texts(struct serving *s, bool names, struct err *err)
         add_text(&t, STR_EMPTY); /* as a store answers */
     else
         ok = gather_texts(s, names, &t, err);
-    if (ok && t.n)
-        str_sort(t.v, t.n);
-    struct strs unique = { t.v, 0 };
-    for (size_t i = 0; ok && i < t.n && (!s->q.limit || unique.n < s->q.limit); i++)
-        if (unique.n == 0 || !str_eq(t.v[unique.n - 1], t.v[i]))
-            t.v[unique.n++] = t.v[i];
     if (ok) {
+        const struct strs unique = { t.v, str_sort_unique(t.v, t.n, s->q.limit) };
         const struct strs warnings = all_warnings(s);
         store_texts_write(&s->frame, &unique, &warnings);
         s->gone |= !s->send(s->arg, buf_view(&s->frame));
@@ -458,19 +445,10 @@ static bool serve_topic(struct serving *s, enum store_topic t, struct str messag
            store_topic_send(t, data, external, s->send, s->arg, err);
 }
 
-/* n: it is none of them. */
-static size_t place_of(struct str method, const struct str *methods, size_t n)
-{
-    size_t i = 0;
-    while (i < n && !str_eq(method, methods[i]))
-        i++;
-    return i;
-}
-
 void store_serve(const struct store_source *source, struct str method, struct str message, size_t memory_max, const _Atomic int *stop,
                  store_send *send, void *arg, int *status, struct err *err)
 {
-    const size_t question = place_of(method, store_question_methods, STORE_QUESTIONS), topic = place_of(method, store_topic_methods, STORE_TOPICS);
+    const size_t question = str_index(store_question_methods, STORE_QUESTIONS, method), topic = str_index(store_topic_methods, STORE_TOPICS, method);
     struct serving s = { .source = source, .send = send, .arg = arg, .memory_max = memory_max };
     arena_init(&s.arena, ARENA_NO_LIMIT);
     *status = OK;

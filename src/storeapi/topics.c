@@ -2,6 +2,7 @@
 #include "storeapi/topics_int.h"
 
 #include "base/num.h"
+#include "http/json_members.h"
 #include "http/url.h"
 #include "json/reader.h"
 #include "wire/pb.h"
@@ -238,12 +239,8 @@ static void put_object(struct sending *s, uint32_t number, const struct topic_me
 static void put_rule(struct sending *s, uint32_t number)
 {
     struct json_reader look = s->r;
-    struct str key, type = STR_EMPTY;
-    for (jr_object(&look); jr_member(&look, &key);)
-        if (str_eq(key, STR("type")))
-            jr_str(&look, &type);
-        else
-            jr_skip(&look);
+    struct str type = STR_EMPTY;
+    members_read(&look, (const struct json_member[]){ { "type", .text = &type }, { 0 } }, 0);
     bool is_alert = str_eq(type, STR("alerting"));
     size_t rule = pb_begin(&s->out, number);
     put_object(s, is_alert ? 2 : 1, is_alert ? &topic_alert : &topic_recording);
@@ -255,10 +252,8 @@ static void put_value(struct sending *s, const struct topic_field *f)
     struct str text;
     struct labels ls;
     int64_t whole = 0;
-    if (jr_peek(&s->r) == JR_NULL) {
-        jr_skip(&s->r);
+    if (jr_take_null(&s->r))
         return;
-    }
     switch (f->kind) {
     case TEXT:
         if (jr_str(&s->r, &text))

@@ -21,14 +21,6 @@ static bool find(struct str message, uint32_t number, struct pb_field *out)
     return found;
 }
 
-static bool has(const struct str_list *l, struct str name)
-{
-    for (size_t i = 0; l && i < l->n; i++)
-        if (str_eq(l->v[i], name))
-            return true;
-    return false;
-}
-
 void store_topic_labels(struct arena *a, struct str set, const struct str_list *without, struct labels *out)
 {
     struct pb_reader r;
@@ -37,17 +29,17 @@ void store_topic_labels(struct arena *a, struct str set, const struct str_list *
     size_t n = 0;
     pb_reader_init(&r, set);
     while (pb_next(&r, &f))
-        if (f.number == 1 && find(f.bytes, 1, &name) && find(f.bytes, 2, &value) && !has(without, name.bytes))
+        if (f.number == 1 && find(f.bytes, 1, &name) && find(f.bytes, 2, &value) &&
+            !(without && str_list_has(without, name.bytes)))
             v[n++] = (struct label){ name.bytes, value.bytes };
     *out = labels_normalize(v, n);
 }
 
 struct wire_time store_topic_time(struct str timestamp)
 {
-    struct pb_field s, ns;
-    (void)find(timestamp, 1, &s);
-    (void)find(timestamp, 2, &ns);
-    return (struct wire_time){ pb_i64(&s), ns.value < 1000000000 ? (int32_t)ns.value : -1 };
+    struct pb_field f[3];
+    (void)pb_last_fields(timestamp, f, ARRAY_LEN(f));
+    return (struct wire_time){ pb_i64(&f[1]), f[2].value < 1000000000 ? (int32_t)f[2].value : -1 };
 }
 
 static void write_labels(struct json_writer *w, struct str set, const struct str_list *without)
@@ -174,8 +166,7 @@ void store_group_write_json(struct json_writer *w, struct str group, void (*rule
 {
     jw_object(w);
     write_fields(w, &topic_group, group, NULL);
-    jw_key(w, STR("rules"));
-    jw_array(w);
+    jw_key_array(w, STR("rules"));
     rules(arg, w);
     jw_array_end(w);
     jw_object_end(w);

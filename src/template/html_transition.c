@@ -421,10 +421,7 @@ static bool precedes_regexp(struct str word)
         STR_INIT("else"),   STR_INIT("finally"),    STR_INIT("in"),       STR_INIT("instanceof"),
         STR_INIT("return"), STR_INIT("throw"),      STR_INIT("try"),      STR_INIT("typeof"), STR_INIT("void"),
     };
-    for (size_t i = 0; i < ARRAY_LEN(words); i++)
-        if (str_eq(word, words[i]))
-            return true;
-    return false;
+    return str_among(words, ARRAY_LEN(words), word);
 }
 
 /* Does a slash after these tokens start a regular expression or divide? */

@@ -261,9 +261,8 @@ static struct node *make_chain(struct parser *p, enum node_kind kind, const stru
 static struct node *use_variable(struct parser *p, const struct token *t)
 {
     struct definition *d = p->def;
-    for (size_t i = 0; i < d->vars_count; i++)
-        if (str_eq(d->vars[i], t->value))
-            return make_chain(p, NODE_VARIABLE, t, t->value);
+    if (str_among(d->vars, d->vars_count, t->value))
+        return make_chain(p, NODE_VARIABLE, t, t->value);
     return fail(p, "undefined variable \"%.*s\"", STR_ARG(t->value));
 }
 

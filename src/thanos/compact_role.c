@@ -154,9 +154,8 @@ static bool read_series_rule(struct arena *a, struct str text, struct series_ret
 static bool check_series_rule(const struct series_retention *rule, const struct str_list *replica_labels, struct err *err)
 {
     for (size_t i = 0; i < rule->matchers.n; i++)
-        for (size_t k = 0; k < replica_labels->n; k++)
-            if (str_eq(rule->matchers.v[i].name, replica_labels->v[k]))
-                return err_set(err, ERR_INVALID, "--retention.series=%.*s names a label that deduplication takes away", STR_ARG(rule->text));
+        if (str_list_has(replica_labels, rule->matchers.v[i].name))
+            return err_set(err, ERR_INVALID, "--retention.series=%.*s names a label that deduplication takes away", STR_ARG(rule->text));
     return true;
 }
 

@@ -2,6 +2,7 @@
 #include "thanos/prometheus_api.h"
 
 #include "base/num.h"
+#include "http/json_members.h"
 #include "http/url.h"
 #include "io/http_blocking.h"
 #include "json/reader.h"
@@ -58,17 +59,9 @@ bool prometheus_api_get(struct prometheus_api *p, struct arena *a, struct str pa
 /* One member of an object of texts. */
 static bool member_text(struct arena *a, struct str json, struct str name, struct str *value, struct err *err)
 {
-    struct json_reader r;
-    struct str key;
+    const struct json_member members[] = { { arena_cstr(a, name), .text = value }, { 0 } };
     *value = STR_EMPTY;
-    json_reader_init(&r, json, a);
-    jr_object(&r);
-    while (jr_member(&r, &key))
-        if (str_eq(key, name))
-            jr_str(&r, value);
-        else
-            jr_skip(&r);
-    return jr_finish(&r, err);
+    return members_parse(a, json, members, 0, err);
 }
 
 bool prometheus_api_flag(struct prometheus_api *p, struct arena *a, struct str name, struct str *value, struct err *err)

@@ -118,10 +118,7 @@ static bool ask_grpc(struct queriers *s, struct str address, const struct rule_q
                             .bytes_max = ANSWER_BYTES_MAX };
     struct query_found found = { 0 };
     bool ok = grpc_ask_all(s->grpc, &ask, 1, s->o.stop) || err_set(err, ERR_CANCELLED, "the process ends");
-    if (ok && !ask.ok) {
-        *err = ask.err;
-        ok = false;
-    }
+    ok = ok && (ask.ok || err_copy(err, &ask.err));
     struct str rest = buf_view(&ask.messages), message;
     while (ok && grpc_next(&rest, &message))
         ok = query_found_read(a, message, &found, err);

@@ -203,10 +203,9 @@ static void add_warning(struct arena *a, struct query_found *out, struct str tex
 static bool read_batch(struct arena *a, struct str message, struct query_found *out, struct err *err)
 {
     struct pb_reader pb;
-    struct pb_field f;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.number == 1 && f.type == PB_LEN && !read_series(a, f.bytes, out, err))
+    for (struct str series; pb_next_bytes(&pb, 1, &series);)
+        if (!read_series(a, series, out, err))
             return false;
     return !pb.failed || err_set(err, ERR_INVALID, "a damaged batch of series");
 }

@@ -164,15 +164,12 @@ static void write_endpoint(struct json_writer *w, const struct endpoint *e)
         jw_str(w, e->error);
     else
         jw_null(w);
-    jw_key(w, STR("labelSets"));
-    jw_array(w);
+    jw_key_array(w, STR("labelSets"));
     for (size_t i = 0; i < e->info.spans_count; i++)
         labels_write_json(w, e->info.spans[i].labels);
     jw_array_end(w);
-    jw_key(w, STR("minTime"));
-    jw_i64(w, e->info.mint);
-    jw_key(w, STR("maxTime"));
-    jw_i64(w, e->info.maxt);
+    jw_kv_i64(w, STR("minTime"), e->info.mint);
+    jw_kv_i64(w, STR("maxTime"), e->info.maxt);
     jw_object_end(w);
 }
 
@@ -192,8 +189,7 @@ static void write_stores(void *arg, struct json_writer *w)
             first &= !str_eq(kind_of(&v->v[k]), kind_of(&v->v[i]));
         if (!first)
             continue;
-        jw_key(w, kind_of(&v->v[i]));
-        jw_array(w);
+        jw_key_array(w, kind_of(&v->v[i]));
         for (size_t k = i; k < v->n; k++)
             if (str_eq(kind_of(&v->v[k]), kind_of(&v->v[i])))
                 write_endpoint(w, &v->v[k]);

@@ -261,9 +261,8 @@ static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, str
         return err_set(err, ERR_INVALID, "no query configuration parameter was given");
     out->v = arena_alloc_array(r->process.arena, o->queries.n + 2, sizeof *out->v);
     for (; out->n < o->queries.n; out->n++) {
-        for (size_t i = 0; i < out->n; i++)
-            if (str_eq(o->queries.v[i], o->queries.v[out->n]))
-                return err_set(err, ERR_INVALID, "Address %.*s is duplicated for --query flag.", STR_ARG(o->queries.v[i]));
+        if (str_among(o->queries.v, out->n, o->queries.v[out->n]))
+            return err_set(err, ERR_INVALID, "Address %.*s is duplicated for --query flag.", STR_ARG(o->queries.v[out->n]));
         if (!ruler_querier_parse(r->process.arena, o->queries.v[out->n], &out->v[out->n], err))
             return false;
     }

@@ -163,6 +163,12 @@ static void pair(struct yaml_emitter *e, const char *k, struct str v)
     yaml_emit_str(e, v);
 }
 
+static void key_list(struct yaml_emitter *e, const char *k)
+{
+    key(e, k);
+    yaml_emit_list(e, false);
+}
+
 static void duration(struct yaml_emitter *e, const char *k, int64_t ms)
 {
     struct buf b = { 0 };
@@ -201,19 +207,10 @@ static void write_global(struct yaml_emitter *e, const struct ruler_config *c)
     yaml_emit_map_end(e);
 }
 
-static bool is_dropped(const struct ruler_config *c, struct str name)
-{
-    for (size_t i = 0; i < c->dropped.n; i++)
-        if (str_eq(c->dropped.v[i], name))
-            return true;
-    return false;
-}
-
 /* A ruler's labels win over those of an alert, other than a server's. */
 static void write_relabeling(struct yaml_emitter *e, const struct ruler_config *c)
 {
-    key(e, "alert_relabel_configs");
-    yaml_emit_list(e, false);
+    key_list(e, "alert_relabel_configs");
     for (size_t i = 0; i < c->dropped.n; i++) {
         yaml_emit_map(e);
         pair(e, "action", STR("labeldrop"));
@@ -222,7 +219,7 @@ static void write_relabeling(struct yaml_emitter *e, const struct ruler_config *
         yaml_emit_map_end(e);
     }
     for (size_t i = 0; i < c->labels.n; i++) {
-        if (is_dropped(c, c->labels.v[i].name))
+        if (str_list_has(&c->dropped, c->labels.v[i].name))
             continue;
         yaml_emit_map(e);
         pair(e, "target_label", c->labels.v[i].name);
@@ -268,8 +265,7 @@ static void write_name(struct yaml_emitter *e, struct str address)
     struct str name = str_from(address, str_find_byte(address, '+') + 1);
     size_t colon = is_service(address) ? STR_NPOS : str_rfind_byte(name, ':');
     yaml_emit_map(e);
-    key(e, "names");
-    yaml_emit_list(e, false);
+    key_list(e, "names");
     yaml_emit_str(e, str_sub(name, 0, colon));
     yaml_emit_list_end(e);
     pair(e, "type", is_service(address) ? STR("SRV") : STR("A"));
@@ -283,29 +279,24 @@ static void write_name(struct yaml_emitter *e, struct str address)
 
 static void write_addresses(struct yaml_emitter *e, const struct ruler_peers *p)
 {
-    key(e, "static_configs");
-    yaml_emit_list(e, false);
+    key_list(e, "static_configs");
     yaml_emit_map(e);
-    key(e, "targets");
-    yaml_emit_list(e, false);
+    key_list(e, "targets");
     for (size_t i = 0; i < p->addresses.n; i++)
         if (!is_looked_up(p->addresses.v[i]))
             yaml_emit_str(e, p->addresses.v[i]);
     yaml_emit_list_end(e);
     yaml_emit_map_end(e);
     yaml_emit_list_end(e);
-    key(e, "dns_sd_configs");
-    yaml_emit_list(e, false);
+    key_list(e, "dns_sd_configs");
     for (size_t i = 0; i < p->addresses.n; i++)
         if (is_looked_up(p->addresses.v[i]))
             write_name(e, p->addresses.v[i]);
     yaml_emit_list_end(e);
-    key(e, "file_sd_configs");
-    yaml_emit_list(e, false);
+    key_list(e, "file_sd_configs");
     for (size_t i = 0; i < p->files_count; i++) {
         yaml_emit_map(e);
-        key(e, "files");
-        yaml_emit_list(e, false);
+        key_list(e, "files");
         for (size_t k = 0; k < p->files[i].files.n; k++)
             yaml_emit_str(e, p->files[i].files.v[k]);
         yaml_emit_list_end(e);
@@ -334,8 +325,7 @@ void ruler_config_write(const struct ruler_config *c, struct buf *out)
     key(e, "alerting");
     yaml_emit_map(e);
     write_relabeling(e, c);
-    key(e, "alertmanagers");
-    yaml_emit_list(e, false);
+    key_list(e, "alertmanagers");
     for (size_t i = 0; i < c->alertmanagers.n; i++)
         write_alertmanager(e, &c->alertmanagers.v[i]);
     yaml_emit_list_end(e);

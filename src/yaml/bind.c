@@ -843,8 +843,7 @@ bool bind_document(struct binding *b, const struct bind_type *type, const struct
     }
     if (bind_read_object(b, type, root, object) == BIND_FAIL) {
         ASSERT(b->err.code != ERR_NONE);
-        *err = b->err;
-        return false;
+        return err_copy(err, &b->err);
     }
     if (recorded(b) == 0)
         return true;

@@ -571,10 +571,8 @@ static bool parse(struct yaml_doc *doc, struct str text, bool merges_yield, stru
     buf_deinit(&marked);
     map_deinit(&c.anchors);
     mem_free(c.items);
-    if (ok && c.later.code != ERR_NONE) {
-        *err = c.later;
-        return false;
-    }
+    if (ok && c.later.code != ERR_NONE)
+        return err_copy(err, &c.later);
     if (ok)
         doc->root = root;
     return ok;

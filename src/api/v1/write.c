@@ -11,11 +11,7 @@ static const struct str messages[] = {
 
 static bool message_accepted(const struct api_v1 *v, struct str message)
 {
-    const struct str_list *accepted = &v->receive_messages;
-    for (size_t i = 0; i < accepted->n; i++)
-        if (str_eq(accepted->v[i], message))
-            return true;
-    return accepted->n == 0;
+    return v->receive_messages.n == 0 || str_list_has(&v->receive_messages, message);
 }
 
 static bool choose_version(struct api_call *c, struct str type, enum write_version *version)

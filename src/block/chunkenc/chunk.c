@@ -84,8 +84,7 @@ static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, 
     }
     if (own.code != ERR_NONE) {
         out->hn = hn0;
-        *err = own;
-        return false;
+        return err_copy(err, &own);
     }
     return true;
 }

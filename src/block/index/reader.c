@@ -422,10 +422,7 @@ static bool source_values(struct postings_source *s, struct str name, struct str
     struct gather g = { .r = reader_of(s), .wanted = wanted_value, .arg = arg, .out = out };
     if (!index_values(g.r, name, prefix, gather_visit, &g, err))
         return false;
-    if (g.err.code == ERR_NONE)
-        return true;
-    *err = g.err;
-    return false;
+    return g.err.code == ERR_NONE || err_copy(err, &g.err);
 }
 
 static const struct postings_source_ops source_ops = {

@@ -36,10 +36,8 @@ static bool take_token(struct refresh *r, struct err *err)
 {
     const struct answer *a = &r->answers[0]->answer;
     struct oauth_token token;
-    if (!a->arrived) {
-        *err = a->err;
-        return false;
-    }
+    if (!a->arrived)
+        return err_copy(err, &a->err);
     if (!oauth_parse(r->arena, a->status, answer_header(a, STR("Content-Type")), buf_view(&a->body), &token, err))
         return false;
     int64_t now = wire_time_to_ms(r->m->wall), left = token.lifetime_ms - OAUTH_EXPIRY_DELTA_MS;

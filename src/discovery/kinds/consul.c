@@ -203,17 +203,9 @@ static void free_service(struct consul *s, struct query *q)
     mem_free(q);
 }
 
-static bool has(const struct str_list *list, struct str text)
-{
-    for (size_t i = 0; i < list->n; i++)
-        if (str_eq(list->v[i], text))
-            return true;
-    return false;
-}
-
 static bool is_wanted(const struct consul_config *c, struct str name, const json_t *tags)
 {
-    if (c->services.n && !has(&c->services, name))
+    if (c->services.n && !str_list_has(&c->services, name))
         return false;
     for (size_t i = 0; i < c->tags.n; i++) {
         bool found = false;

@@ -103,12 +103,10 @@ static struct str filters(struct refresh *r)
         if (first) {
             if (i)
                 jw_object_end(&w);
-            jw_key(&w, sorted[i]->name);
-            jw_object(&w);
+            jw_key_object(&w, sorted[i]->name);
         }
         for (size_t k = 0; k < sorted[i]->values.n; k++) {
-            jw_key(&w, sorted[i]->values.v[k]);
-            jw_bool(&w, true);
+            jw_kv_bool(&w, sorted[i]->values.v[k], true);
         }
     }
     jw_object_end(&w);

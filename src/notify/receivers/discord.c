@@ -61,13 +61,11 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     struct str content = send_cut_runes(at, send_text(r, c->content), CONTENT_RUNES_MAX, "message");
     struct json_writer *w = send_object(at);
     jw_kv(w, STR("content"), content);
-    jw_key(w, STR("embeds"));
-    jw_array(w);
+    jw_key_array(w, STR("embeds"));
     jw_object(w);
     jw_kv(w, STR("title"), title);
     jw_kv(w, STR("description"), description);
-    jw_key(w, STR("color"));
-    jw_i64(w, send_is_firing(at) ? COLOR_RED : COLOR_GREEN);
+    jw_kv_i64(w, STR("color"), send_is_firing(at) ? COLOR_RED : COLOR_GREEN);
     jw_object_end(w);
     jw_array_end(w);
     jw_optional(w, STR("username"), c->username);

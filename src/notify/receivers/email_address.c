@@ -22,11 +22,7 @@ static bool fail(struct cursor *c, const char *why)
 
 static bool fail_quoted(struct cursor *c, const char *why, struct str what)
 {
-    struct buf b = { 0 };
-    go_quote(&b, what);
-    err_set(c->err, ERR_INVALID, "mail: %s: %.*s", why, STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    return false;
+    return err_set(c->err, ERR_INVALID, "mail: %s: %s", why, go_quoted(what).text);
 }
 
 static char peek(const struct cursor *c)

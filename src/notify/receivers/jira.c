@@ -343,8 +343,7 @@ static struct str build_issue(struct send_attempt *at, const struct jira_config 
 
     str_map_sort(m.v, m.n);
     struct json_writer *w = send_object(at);
-    jw_key(w, STR("fields"));
-    jw_object(w);
+    jw_key_object(w, STR("fields"));
     for (size_t i = 0; i < m.n; i++) {
         jw_key(w, m.v[i].key);
         jw_raw(w, m.v[i].value);

@@ -150,8 +150,7 @@ static void write_fields(struct json_writer *into, const struct mattermost_attac
         jw_optional(w, STR("title"), send_text(r, f->title));
         jw_optional(w, STR("value"), send_text(r, f->value));
         if (f->is_short != TRISTATE_ABSENT) {
-            jw_key(w, STR("short"));
-            jw_bool(w, f->is_short == TRISTATE_TRUE);
+            jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_TRUE);
         }
         jw_object_end(w);
     }
@@ -181,8 +180,7 @@ static void write_attachment(struct json_writer *w, const struct mattermost_atta
 
 static void write_attachments(struct json_writer *w, const struct mattermost_config *c, struct send_render *r)
 {
-    jw_key(w, STR("attachments"));
-    jw_array(w);
+    jw_key_array(w, STR("attachments"));
     if (c->attachments_count == 0)
         write_attachment(w, &c->flat, c->text, r);
     for (size_t i = 0; i < c->attachments_count; i++)
@@ -197,8 +195,7 @@ static void write_priority(struct json_writer *w, const struct mattermost_priori
     bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
     if (!urgent && !important)
         text = STR("standard");
-    jw_key(w, STR("priority"));
-    jw_object(w);
+    jw_key_object(w, STR("priority"));
     jw_kv(w, STR("priority"), text);
     jw_flag(w, STR("requested_ack"), p->requested_ack && (urgent || important));
     jw_flag(w, STR("persistent_notifications"), p->persistent_notifications && urgent);
@@ -219,8 +216,7 @@ static struct str build_body(struct send_attempt *at, struct send_render *r)
     write_attachments(w, c, r);
     jw_optional(w, STR("type"), send_text(r, c->type));
     if (c->props && c->props->card.n > 0) {
-        jw_key(w, STR("props"));
-        jw_object(w);
+        jw_key_object(w, STR("props"));
         jw_optional(w, STR("card"), send_text(r, c->props->card));
         jw_object_end(w);
     }

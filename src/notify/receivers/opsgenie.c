@@ -142,8 +142,7 @@ static void write_details(struct json_writer *w, const struct opsgenie_config *c
 {
     struct labels common = r->data.common_labels;
     size_t i = 0, k = 0;
-    jw_key(w, STR("details"));
-    jw_object(w);
+    jw_key_object(w, STR("details"));
     while (i < common.n || k < c->details.n) {
         int order = i == common.n ? 1 : k == c->details.n ? -1 : str_cmp(common.v[i].name, c->details.v[k].key);
         if (order < 0) {

@@ -243,8 +243,7 @@ static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, 
     jw_kv(w, STR("routing_key"), e->key);
     jw_kv(w, STR("dedup_key"), send_group_id(at));
     jw_kv(w, STR("event_action"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
-    jw_key(w, STR("payload"));
-    jw_object(w);
+    jw_key_object(w, STR("payload"));
     jw_kv(w, STR("summary"), send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary"));
     jw_kv(w, STR("source"), send_text(r, c->source));
     jw_kv(w, STR("severity"), send_text(r, c->severity.n > 0 ? c->severity : STR("error")));

@@ -122,8 +122,7 @@ static void write_fields(struct json_writer *into, const struct rocketchat_confi
     for (size_t i = 0; i < c->fields_count; i++) {
         const struct rocketchat_field *f = &c->fields[i];
         jw_object(w);
-        jw_key(w, STR("short"));
-        jw_bool(w, f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
+        jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
         jw_optional(w, STR("title"), send_text(r, f->title));
         jw_optional(w, STR("value"), send_text(r, f->value));
         jw_object_end(w);
@@ -140,11 +139,9 @@ static void write_actions(struct json_writer *into, const struct rocketchat_conf
         jw_kv(w, STR("type"), STR("button"));
         jw_optional(w, STR("text"), send_text(r, c->actions[i].text));
         jw_optional(w, STR("url"), send_text(r, c->actions[i].url));
-        jw_key(w, STR("is_webview"));
-        jw_bool(w, false);
+        jw_kv_bool(w, STR("is_webview"), false);
         jw_optional(w, STR("msg"), send_text(r, c->actions[i].msg));
-        jw_key(w, STR("msg_in_chat_window"));
-        jw_bool(w, false);
+        jw_kv_bool(w, STR("msg_in_chat_window"), false);
         jw_object_end(w);
     }
     jw_items(into, STR("actions"), w);
@@ -157,8 +154,7 @@ static struct str build_body(struct send_attempt *at, const struct rocketchat_co
     jw_optional(w, STR("channel"), send_keep_channel(at, send_text(r, c->channel)));
     jw_optional(w, STR("emoji"), send_text(r, c->emoji));
     jw_optional(w, STR("avatar"), send_text(r, c->icon_url));
-    jw_key(w, STR("attachments"));
-    jw_array(w);
+    jw_key_array(w, STR("attachments"));
     jw_object(w);
     jw_optional(w, STR("title"), title);
     jw_optional(w, STR("title_link"), send_text(r, c->title_link));

@@ -197,8 +197,7 @@ static struct json_writer *render_fields(struct send_render *r, const struct sla
         jw_object(w);
         jw_optional(w, STR("title"), send_text(r, f->title));
         jw_optional(w, STR("value"), send_text(r, f->value));
-        jw_key(w, STR("short"));
-        jw_bool(w, f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
+        jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
         jw_object_end(w);
     }
     return w;
@@ -218,8 +217,7 @@ static struct json_writer *render_actions(struct send_render *r, const struct sl
         jw_optional(w, STR("value"), send_text(r, a->value));
         if (a->confirm) {
             struct str title = send_text(r, a->confirm->title);
-            jw_key(w, STR("confirm"));
-            jw_object(w);
+            jw_key_object(w, STR("confirm"));
             jw_optional(w, STR("text"), send_text(r, a->confirm->text));
             jw_optional(w, STR("title"), title);
             jw_optional(w, STR("ok_text"), send_text(r, a->confirm->ok_text));
@@ -259,8 +257,7 @@ static void write_markdown_in(struct json_writer *w, const struct slack_config *
     static const struct str defaults[] = { STR_INIT("fallback"), STR_INIT("pretext"), STR_INIT("text") };
     const struct str *v = c->mrkdwn_in.n > 0 ? c->mrkdwn_in.v : defaults;
     size_t n = c->mrkdwn_in.n > 0 ? c->mrkdwn_in.n : ARRAY_LEN(defaults);
-    jw_key(w, STR("mrkdwn_in"));
-    jw_array(w);
+    jw_key_array(w, STR("mrkdwn_in"));
     for (size_t i = 0; i < n; i++)
         jw_str(w, v[i]);
     jw_array_end(w);
@@ -295,8 +292,7 @@ static struct str build_body(struct send_attempt *at, const struct slack_config 
     jw_optional(w, STR("icon_url"), t->icon_url);
     jw_flag(w, STR("link_names"), c->link_names);
     jw_optional(w, STR("text"), t->message_text);
-    jw_key(w, STR("attachments"));
-    jw_array(w);
+    jw_key_array(w, STR("attachments"));
     write_attachment(w, c, t);
     jw_array_end(w);
     return send_object_end(at, w);

@@ -48,9 +48,8 @@ static bool check(struct binding *b, void *object, struct err *err)
         return err_set(err, ERR_INVALID, "missing chat_id or chat_id_file on telegram_config");
     if (c->chat_id != 0 && c->chat_id_file.n)
         return err_set(err, ERR_INVALID, "at most one of chat_id & chat_id_file must be configured");
-    for (size_t i = 0; i < ARRAY_LEN(modes); i++)
-        if (str_eq(modes[i], c->parse_mode))
-            return true;
+    if (str_among(modes, ARRAY_LEN(modes), c->parse_mode))
+        return true;
     return err_set(err, ERR_INVALID,
                    "unknown parse_mode on telegram_config, must be Markdown, MarkdownV2, HTML or empty string");
 }

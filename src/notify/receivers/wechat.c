@@ -106,8 +106,7 @@ static enum send_verdict ask_token(struct send_attempt *at, const struct wechat_
 
 static void write_content(struct json_writer *w, const char *key, struct str content)
 {
-    jw_key(w, str_c(key));
-    jw_object(w);
+    jw_key_object(w, str_c(key));
     jw_kv(w, STR("content"), content);
     jw_object_end(w);
 }

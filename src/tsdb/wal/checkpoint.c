@@ -95,10 +95,8 @@ struct checkpoint_writer {
 bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err)
 {
     bool ok = wal_log(out, &item, 1, err);
-    if (ok && atomic_load(&out->is_stalled)) {
-        *err = out->last_error;
-        return false;
-    }
+    if (ok && atomic_load(&out->is_stalled))
+        return err_copy(err, &out->last_error);
     return ok;
 }
 
@@ -314,10 +312,8 @@ static bool put_log_or_memory(struct checkpoint_writer *w, const struct checkpoi
 {
     struct err cause = { 0 };
     bool whole = put_all(w, p, &cause);
-    if (!whole && (!p->rest || atomic_load(&w->out.is_stalled))) {
-        *err = cause;
-        return false;
-    }
+    if (!whole && (!p->rest || atomic_load(&w->out.is_stalled)))
+        return err_copy(err, &cause);
     if (!whole && !p->all_from_memory)
         log_error("Part of the log cannot be read: the checkpoint takes it from memory", LOG_ERR(&cause));
     return put_metadata(w, err) && ((whole && !p->all_from_memory) || p->rest(p->arg, &w->out, err));

@@ -37,8 +37,7 @@ bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
         buf_deinit(&names);
         if (own.code == ERR_NOT_FOUND)
             return true;
-        *err = own;
-        return false;
+        return err_copy(err, &own);
     }
     for (rest = buf_view(&names); names_next(&rest, &name);) {
         if (!name_number(name, &number))

@@ -147,10 +147,8 @@ static void sync_finished(struct wal *w, struct fs_file *f)
 static bool cut(struct wal *w, struct err *err)
 {
     pad_page(w);
-    if (!flush(w)) {
-        *err = w->last_error;
-        return false;
-    }
+    if (!flush(w))
+        return err_copy(err, &w->last_error);
     struct fs_file *old = w->file;
     const struct wal_sum sum = { w->segment, w->crc, w->at };
     if (!segment_open(w, w->segment + 1, err))
