@@ -307,9 +307,7 @@ static bool external_url(struct app *a, struct err *err)
         path.n--;
     u.path = path.n && path.p[0] != '/' ? arena_printf(&a->arena, "/%.*s", STR_ARG(path)) : path;
     u.raw_path = STR_EMPTY;
-    struct buf out = { 0 };
-    http_url_write(&out, &u);
-    a->process.external_url = arena_str_take(&a->arena, &out);
+    a->process.external_url = http_url_text(&a->arena, &u);
     struct str prefix = a->o->web_route_prefix.n ? a->o->web_route_prefix : u.path;
     a->web.prefix = web_prefix(&a->arena, prefix);
     return true;

@@ -99,6 +99,12 @@ void mem_free(void *p)
     free(p);
 }
 
+void mem_sort(void *v, size_t n, size_t size, int (*compare)(const void *, const void *))
+{
+    if (n > 1)
+        qsort(v, n, size, compare);
+}
+
 size_t mem_grow(size_t capacity, size_t need)
 {
     if (need <= capacity)

@@ -31,6 +31,9 @@ void mem_return_large(void);
 
 #define MEM_NEW(type) ((type *)mem_alloc(sizeof(type)))
 
+/* qsort() for arrays that are NULL while they are empty, which qsort() must not be given. */
+void mem_sort(void *v, size_t n, size_t size, int (*compare)(const void *, const void *));
+
 /* Growth for arrays that double: returns the new capacity for at least `need` elements. */
 size_t mem_grow(size_t capacity, size_t need);
 /* Room for `need` elements in the array v, which may move. Arguments are evaluated more than once. */

@@ -71,8 +71,7 @@ void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, 
     }
     for (size_t i = 0; i < gs->n; i++)
         qsort(gs->v[i].v, gs->v[i].n, sizeof *gs->v[i].v, by_time);
-    if (gs->n)
-        qsort(gs->v, gs->n, sizeof *gs->v, by_key);
+    mem_sort(gs->v, gs->n, sizeof *gs->v, by_key);
 }
 
 void block_groups_deinit(struct block_groups *gs)

@@ -1,7 +1,8 @@
 #include "bucketstore/choose.h"
 
+#include "base/mem.h"
+
 #include <stdbool.h>
-#include <stdlib.h>
 
 /* Coarse ones first, then by time. */
 static int order(const void *x, const void *y)
@@ -16,8 +17,7 @@ static int order(const void *x, const void *y)
 
 void choose_sort(struct known_block *v, size_t n)
 {
-    if (n)
-        qsort(v, n, sizeof *v, order);
+    mem_sort(v, n, sizeof *v, order);
 }
 
 struct choice {

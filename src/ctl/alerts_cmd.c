@@ -1,11 +1,10 @@
 /* amtool alert: query and add. */
 #include "ctl/alerts_int.h"
 
+#include "base/mem.h"
 #include "base/utf8.h"
 #include "http/url.h"
 #include "model/labels.h"
-
-#include <stdlib.h>
 
 #define FINGERPRINT_SHOWN 8    /* enough for --alert to find one among some thousands */
 #define COMPARED_MAX      500  /* alerts whose labels are compared, each with each */
@@ -185,8 +184,7 @@ static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
 
 void alerts_sort(struct shown_alert *v, size_t n)
 {
-    if (n > 1)
-        qsort(v, n, sizeof *v, by_start);
+    mem_sort(v, n, sizeof *v, by_start);
 }
 
 void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n)

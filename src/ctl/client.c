@@ -101,9 +101,7 @@ static bool read_url(struct ctl *c, struct str text, struct server *out)
     u.path.n -= u.path.n == 1;
     u.raw_path = u.raw_query = u.fragment = u.raw_fragment = STR_EMPTY; /* of an address out of a browser */
     u.force_query = false;
-    struct buf base = { 0 };
-    http_url_write(&base, &u);
-    out->base = arena_str_take(c->arena, &base);
+    out->base = http_url_text(c->arena, &u);
     return true;
 }
 

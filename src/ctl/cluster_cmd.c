@@ -1,10 +1,10 @@
 /* amtool cluster: who is in it, as one member sees it. */
 #include "ctl/ctl.h"
 
+#include "base/mem.h"
 #include "base/num.h"
 #include "http/ip.h"
 
-#include <stdlib.h>
 #include <unistd.h>
 
 struct member {
@@ -90,8 +90,7 @@ int ctl_cluster_show(struct ctl *c)
     buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n", STR_ARG(status), STR_ARG(name));
     if (!str_eq(c->f.output, STR("extended")))
         return 0;
-    if (members.n)
-        qsort(members.v, members.n, sizeof *members.v, by_address);
+    mem_sort(members.v, members.n, sizeof *members.v, by_address);
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 1);
     for (size_t i = 0; i < members.n; i++) /* the head has no tab at its end, so it is no row of its own */

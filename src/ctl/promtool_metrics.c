@@ -3,9 +3,8 @@
 #include "ctl/promtool_int.h"
 
 #include "base/map.h"
+#include "base/mem.h"
 #include "ctl/promtool_page_int.h"
-
-#include <stdlib.h>
 
 #define COLUMN_GAP 4
 
@@ -156,8 +155,7 @@ static size_t lint(struct ctl *c, const struct page_family *page)
         lint_labels(&p, f);
         lint_duplicates(&p, f);
     }
-    if (p.n > 1)
-        qsort(p.v, p.n, sizeof *p.v, problem_cmp);
+    mem_sort(p.v, p.n, sizeof *p.v, problem_cmp);
     for (size_t i = 0; i < p.n; i++)
         promtool_complain(c, "%.*s %.*s\n", STR_ARG(p.v[i].metric), STR_ARG(p.v[i].text));
     return p.n;
@@ -196,8 +194,7 @@ static void write_cardinality(struct ctl *c, const struct page_family *page)
         rows[n] = (struct row){ f->name, f->metrics_count * (compound ? 2 + f->metrics->parts_count : 1), n };
         total += rows[n++].series;
     }
-    if (n > 1)
-        qsort(rows, n, sizeof *rows, row_cmp);
+    mem_sort(rows, n, sizeof *rows, row_cmp);
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 3);
     add_row(&t, STR("Metric"), STR("Cardinality"), STR("Percentage"));

@@ -2,9 +2,8 @@
 #include "ctl/promtool_rules_int.h"
 
 #include "base/log.h"
+#include "base/mem.h"
 #include "rules/rule_file.h"
-
-#include <stdlib.h>
 
 struct named_rule {
     struct str name;
@@ -22,8 +21,7 @@ static int rule_cmp(const void *a, const void *b)
 static size_t find_duplicates(struct named_rule *v, size_t n)
 {
     size_t found = 0;
-    if (n > 1)
-        qsort(v, n, sizeof *v, rule_cmp);
+    mem_sort(v, n, sizeof *v, rule_cmp);
     for (size_t i = 1; i < n; i++)
         if (rule_cmp(&v[i - 1], &v[i]) == 0 && (i == 1 || rule_cmp(&v[i - 2], &v[i]) != 0))
             v[found++] = v[i];

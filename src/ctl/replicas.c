@@ -2,7 +2,7 @@
  * silent; what they differ in is said on stderr, so that stdout stays what one server would have answered. */
 #include "ctl/ctl.h"
 
-#include <stdlib.h>
+#include "base/mem.h"
 
 #define ANSWER_MS       5000 /* the others' answers are not kept back longer by one that is gone */
 #define DIFFERENCES_MAX 10   /* told one by one */
@@ -79,8 +79,7 @@ static void compare(struct view *v, const struct item *same, size_t n)
 static struct str merge(struct view *v)
 {
     struct buf out = { 0 };
-    if (v->count > 1)
-        qsort(v->items, v->count, sizeof *v->items, by_key);
+    mem_sort(v->items, v->count, sizeof *v->items, by_key);
     buf_byte(&out, '[');
     for (size_t i = 0, n; i < v->count; i += n) {
         for (n = 1; i + n < v->count && str_eq(v->items[i + n].key, v->items[i].key);)

@@ -2,12 +2,12 @@
  * read out of it, so that -o json prints what the server said. */
 #include "ctl/silences_int.h"
 
+#include "base/mem.h"
 #include "http/url.h"
 #include "io/clock_io.h"
 #include "model/duration.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #define IMPORT_WORKERS_MAX 1024
@@ -151,8 +151,7 @@ static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
         buf_c(&c->out, "]\n");
         return;
     }
-    if (n > 1)
-        qsort(v, n, sizeof *v, by_end);
+    mem_sort(v, n, sizeof *v, by_end);
     print_table(c, v, n, str_eq(c->f.output, STR("extended")) ? WIDTH_EXTENDED : WIDTH_SIMPLE);
 }
 

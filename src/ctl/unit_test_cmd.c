@@ -5,6 +5,7 @@
 #include "ctl/unit_test_int.h"
 
 #include "base/map.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "config/config.h"
@@ -17,7 +18,6 @@
 #include "storage/memory.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 #define FAULTS_MAX 10000 /* of a file */
 #define RED        "\x1b[0;31m"
@@ -393,10 +393,8 @@ static void check_alerts(struct test *x, const struct test_alerts *t)
     for (size_t i = 0; i < t->expected_count; i++)
         show_alert(&want, labels_of(x->arena, &t->expected[i].labels, t->alertname),
                    labels_of(x->arena, &t->expected[i].annotations, STR_EMPTY));
-    if (want.n)
-        qsort(want.v, want.n, sizeof *want.v, shown_cmp);
-    if (got.n)
-        qsort(got.v, got.n, sizeof *got.v, shown_cmp);
+    mem_sort(want.v, want.n, sizeof *want.v, shown_cmp);
+    mem_sort(got.v, got.n, sizeof *got.v, shown_cmp);
     if (same_alerts(&want, &got))
         return;
     struct buf text = { 0 };
@@ -527,10 +525,8 @@ static void fault_of_expr(struct test *x, const struct test_expr *t, const char 
 static void compare_samples(struct test *x, const struct test_expr *t, struct got_sample *want, struct got_sample *got, size_t n)
 {
     bool same = n == t->expected_count;
-    if (t->expected_count)
-        qsort(want, t->expected_count, sizeof *want, got_cmp);
-    if (n)
-        qsort(got, n, sizeof *got, got_cmp);
+    mem_sort(want, t->expected_count, sizeof *want, got_cmp);
+    mem_sort(got, n, sizeof *got, got_cmp);
     for (size_t i = 0; same && i < n; i++)
         same = labels_eq(want[i].labels, got[i].labels) && same_value(x, &want[i], &got[i]);
     if (same)

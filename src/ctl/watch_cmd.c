@@ -4,6 +4,7 @@
  * question that fails is said on stderr, once until there is an answer again; only the first one ends the command, because
  * then the URL or the matchers are wrong. Items are sorted by key; one walk over both generations finds what is new, different or gone. */
 #include "ctl/alerts_int.h"
+#include "base/mem.h"
 #include "ctl/ctl.h"
 
 #include "http/url.h"
@@ -13,7 +14,6 @@
 
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
 
@@ -165,8 +165,7 @@ static int run_watch(struct ctl *c, const struct watch *w)
             if (lost)
                 fprintf(stderr, "%s: answered again\n", c->name);
             lost = false;
-            if (fresh.n)
-                qsort(fresh.v, fresh.n, sizeof *fresh.v, by_key);
+            mem_sort(fresh.v, fresh.n, sizeof *fresh.v, by_key);
             show(c, w, &items[current], &fresh);
             items[next] = fresh;
             current = next;

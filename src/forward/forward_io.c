@@ -221,11 +221,6 @@ static void place_leave(struct place *p)
 
 /* ---- what discovery says ---- */
 
-static bool is_in(const struct forward_places *places, struct str url)
-{
-    return str_among(places->urls, places->urls_count, url);
-}
-
 static struct place *find(const struct forward_io *f, size_t section, struct str url)
 {
     for (struct place *p = f->places; p; p = p->next)
@@ -267,7 +262,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
             place_new(f, at, s->places.urls[i]);
     for (struct place *p = f->places, *next; p; p = next) {
         next = p->next;
-        if (p->section == at && !p->leaving && !is_in(&s->places, p->url))
+        if (p->section == at && !p->leaving && !str_among(s->places.urls, s->places.urls_count, p->url))
             place_leave(p);
     }
     count_discovered(f);

@@ -31,9 +31,7 @@ static struct str url_of(struct arena *a, struct labels ls)
 {
     const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")), .host = labels_get(ls, STR("__address__")),
                                 .path = labels_get(ls, STR("__alerts_path__")) };
-    struct buf b = { 0 };
-    http_url_write(&b, &u);
-    return arena_str_take(a, &b);
+    return http_url_text(a, &u);
 }
 
 static void add_once(struct str *v, size_t *n, struct str url)

@@ -4,8 +4,6 @@
 #include "storeapi/topics.h"
 #include "wire/pb.h"
 
-#include <stdlib.h>
-
 struct view_exemplar {
     struct labels series;
     struct exemplar x;
@@ -52,8 +50,7 @@ void view_exemplars_finish(struct view_exemplars *all, struct exemplar_series **
     struct exemplar *next = arena_alloc_array(all->arena, all->n, sizeof *next);
     *out = arena_alloc_array(all->arena, all->n, sizeof **out);
     *n = 0;
-    if (all->n)
-        qsort(all->v, all->n, sizeof *all->v, by_series_and_time);
+    mem_sort(all->v, all->n, sizeof *all->v, by_series_and_time);
     for (size_t i = 0; i < all->n; i++) {
         if (i && by_series_and_time(&all->v[i - 1], &all->v[i]) == 0)
             continue;

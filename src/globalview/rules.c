@@ -1,9 +1,8 @@
 #include "globalview/rules.h"
 
+#include "base/mem.h"
 #include "storeapi/topics.h"
 #include "wire/pb.h"
-
-#include <stdlib.h>
 
 struct one_rule {
     struct str message; /* thanos.Rule */
@@ -114,8 +113,7 @@ static size_t join(struct arena *a, struct one_group *v, size_t n)
                 all[rules++] = v[k].rules[r];
         *g = v[i];
         g->rules = all;
-        if (rules)
-            qsort(all, rules, sizeof *all, compare_rules);
+        mem_sort(all, rules, sizeof *all, compare_rules);
         g->n = 0;
         for (size_t r = 0; r < rules; r++)
             if (g->n == 0 || compare(&all[g->n - 1], &all[r]) != 0)
@@ -147,8 +145,7 @@ void view_rules_write(struct arena *a, const struct str *groups, size_t n, const
         read_group(a, groups[i], filter, &v[count]);
         count += (v[count].n || !chosen) && is_listed(&filter->groups, v[count].name) && is_listed(&filter->files, v[count].file);
     }
-    if (count)
-        qsort(v, count, sizeof *v, compare_groups);
+    mem_sort(v, count, sizeof *v, compare_groups);
     count = join(a, v, count);
     jw_object(w);
     jw_key(w, alerts_only ? STR("alerts") : STR("groups"));

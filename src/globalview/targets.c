@@ -1,9 +1,8 @@
 #include "globalview/targets.h"
 
+#include "base/mem.h"
 #include "storeapi/topics.h"
 #include "wire/pb.h"
-
-#include <stdlib.h>
 
 struct one_target {
     struct str message, url, pool;
@@ -59,8 +58,7 @@ static void write_targets(struct arena *a, const struct str *messages, size_t n,
         for (pb_reader_init(&pb, messages[i]); pb_next(&pb, &f);)
             if (f.number == number)
                 read_target(a, f.bytes, without, &v[count++]);
-    if (count)
-        qsort(v, count, sizeof *v, compare_targets);
+    mem_sort(v, count, sizeof *v, compare_targets);
     jw_key_array(w, active ? STR("activeTargets") : STR("droppedTargets"));
     for (size_t i = 0; i < count; i++)
         if (i == 0 || compare(&v[i - 1], &v[i]) != 0)
@@ -116,8 +114,7 @@ void view_metadata_write(struct arena *a, const struct str *messages, size_t n, 
             read_entry(a, f.bytes, &all);
     struct one_meta *v = all.v;
     const size_t count = all.n;
-    if (count)
-        qsort(v, count, sizeof *v, compare_metas);
+    mem_sort(v, count, sizeof *v, compare_metas);
     jw_object(w);
     for (size_t i = 0, end; i < count && limit != 0; i = end, limit -= limit > 0) {
         jw_key_array(w, v[i].metric);

@@ -2,11 +2,11 @@
 #include "http/auth.h"
 
 #include "base/clock.h"
+#include "base/mem.h"
 #include "crypto/hash.h"
 #include "wire/base64.h"
 #include "yaml/bind.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 void http_basic_write(struct buf *b, struct str user, struct str password)
@@ -51,8 +51,7 @@ static void canonical_query(struct arena *a, struct buf *b, struct str query)
 {
     struct http_params ps;
     http_params_parse(a, query, &ps);
-    if (ps.n)
-        qsort(ps.v, ps.n, sizeof *ps.v, compare_params);
+    mem_sort(ps.v, ps.n, sizeof *ps.v, compare_params);
     for (size_t i = 0; i < ps.n; i++) {
         if (i)
             buf_byte(b, '&');

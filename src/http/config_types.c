@@ -29,9 +29,7 @@ static void secret_emit(struct yaml_emitter *e, const void *value)
 
 static struct str url_text(struct arena *a, const struct http_url *u)
 {
-    struct buf b = { 0 };
-    http_url_write(&b, u);
-    return arena_str_take(a, &b);
+    return http_url_text(a, u);
 }
 
 bool http_url_check(struct arena *a, struct str text, struct str *out, struct err *err)

@@ -441,6 +441,13 @@ void http_url_write(struct buf *b, const struct http_url *u)
     write_url(b, u, u->password);
 }
 
+struct str http_url_text(struct arena *a, const struct http_url *u)
+{
+    struct buf b = { 0 };
+    http_url_write(&b, u);
+    return arena_str_take(a, &b);
+}
+
 void http_url_write_redacted(struct buf *b, const struct http_url *u)
 {
     write_url(b, u, STR("xxxxx"));

@@ -32,6 +32,7 @@ MUST_CHECK bool http_url_parse(struct arena *a, struct str s, struct http_url *u
 /* url.ParseRequestURI: absolute URL or absolute path, no fragment. */
 MUST_CHECK bool http_url_parse_request(struct arena *a, struct str s, struct http_url *u, struct err *err);
 void http_url_write(struct buf *b, const struct http_url *u);            /* URL.String */
+struct str http_url_text(struct arena *a, const struct http_url *u); /* the same, in the arena */
 void http_url_write_redacted(struct buf *b, const struct http_url *u);   /* the password as xxxxx */
 void http_url_escaped_path(struct buf *b, const struct http_url *u);
 struct str http_url_hostname(const struct http_url *u); /* without port and brackets */

@@ -13,7 +13,6 @@
 #include <limits.h>
 #include <linux/magic.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -300,8 +299,7 @@ static bool posix_list(struct fs *fs, struct str path, struct buf *out, struct e
     }
     int read_errno = errno;
     closedir(d);
-    if (count)
-        qsort(names, count, sizeof *names, compare_names);
+    mem_sort(names, count, sizeof *names, compare_names);
     for (size_t i = 0; i < count; i++) {
         if (read_errno == 0)
             buf_append(out, names[i], strlen(names[i]) + 1);

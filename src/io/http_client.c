@@ -719,9 +719,7 @@ static struct str referer_of(struct http_call_state *s, const struct http_url *f
     struct http_url u = *from;
     u.has_user = u.has_password = false;
     u.fragment = u.raw_fragment = STR_EMPTY;
-    struct buf b = { 0 };
-    http_url_write(&b, &u);
-    return arena_str_take(&s->arena, &b);
+    return http_url_text(&s->arena, &u);
 }
 
 /* 307 and 308 repeat method and body; the others become GET, as browsers and Go do. */
@@ -736,9 +734,7 @@ static bool redirect(struct http_call_state *s, long status, struct str where, s
     if (!http_url_parse(&s->arena, where, &to, &why))
         return err_set(err, ERR_IO, "failed to parse Location header \"%.*s\": %s", STR_ARG(where), why.text);
     http_url_resolve(&s->arena, &from, &to, &to);
-    struct buf b = { 0 };
-    http_url_write(&b, &to);
-    s->url_text = arena_str_take(&s->arena, &b);
+    s->url_text = http_url_text(&s->arena, &to);
     bool downgrade = str_eq(from.scheme, STR("https")) && str_eq(to.scheme, STR("http"));
     if (!parse_target(s, s->url_text, err))
         return false;

@@ -10,8 +10,6 @@
 #include "model/matcher_int.h"
 #include "regex/effort.h"
 
-#include <stdlib.h>
-
 struct str match_op_text(enum match_op op)
 {
     static const struct str texts[] = {
@@ -177,8 +175,7 @@ static int by_name_value_op(const void *x, const void *y)
 
 void matchers_sort(struct matchers *ms)
 {
-    if (ms->n > 1)
-        qsort(ms->v, ms->n, sizeof *ms->v, by_name_value_op);
+    mem_sort(ms->v, ms->n, sizeof *ms->v, by_name_value_op);
 }
 
 bool matcher_matches_value(const struct matcher *m, struct str value)

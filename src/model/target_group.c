@@ -4,7 +4,6 @@
 
 #include "base/mem.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 /* ---- One block ---- */
@@ -124,8 +123,7 @@ const struct target_set *target_set_new(const struct target_group *const *groups
     struct target_set *s = mem_alloc(sizeof *s + n * sizeof s->groups[0]);
     for (size_t i = 0; i < n; i++)
         s->groups[i] = target_group_retain(groups[i]);
-    if (n)
-        qsort(s->groups, n, sizeof s->groups[0], by_source);
+    mem_sort(s->groups, n, sizeof s->groups[0], by_source);
     s->groups_count = n;
     atomic_init(&s->refs, 1);
     return s;

@@ -5,6 +5,8 @@
  * R1  Series of a range are sorted by labels; those of an instant stand in the order of evaluation. */
 #include "promql/eval_int.h"
 
+#include "base/mem.h"
+
 #include <stdlib.h>
 
 struct finish {
@@ -129,8 +131,7 @@ static bool sort_and_join(struct finish *z)
 {
     struct promql_result *r = z->r;
     size_t kept = 0;
-    if (r->n)
-        qsort(r->series, r->n, sizeof *r->series, series_order);
+    mem_sort(r->series, r->n, sizeof *r->series, series_order);
     for (size_t i = 0; i < r->n && !z->distinct; i++) {
         if (kept && labels_eq(r->series[kept - 1].labels, r->series[i].labels)) {
             if (!join(z, &r->series[kept - 1], &r->series[i]))
@@ -220,8 +221,7 @@ static bool run_matrix(struct finish *z, const struct promql_node *n)
     struct raw raw = { z, n, r - range_length(n), r };
     if (!range_each(z->ev, z->f, n, raw_one, &raw))
         return false;
-    if (z->r->n)
-        qsort(z->r->series, z->r->n, sizeof *z->r->series, series_order);
+    mem_sort(z->r->series, z->r->n, sizeof *z->r->series, series_order);
     for (size_t i = 1; i < z->r->n; i++)
         if (labels_eq(z->r->series[i - 1].labels, z->r->series[i].labels))
             return eval_collision(z->ev);

@@ -16,8 +16,6 @@
 #include "crypto/hash.h"
 #include "rules/rules_int.h"
 
-#include <stdlib.h>
-
 struct schedule {
     struct rule_group *group;
     rule_time at;
@@ -213,8 +211,7 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
         v[i]->group = groups[i];
         v[i]->at = turn_before(v[i], now);
     }
-    if (n)
-        qsort(v, n, sizeof *v, schedule_order);
+    mem_sort(v, n, sizeof *v, schedule_order);
     for (size_t i = 0; i < n; i++) {
         while (at < before_count && group_order(before[at]->group, v[i]->group) < 0)
             remove_group(m, before[at++], now);

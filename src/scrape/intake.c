@@ -12,8 +12,6 @@
 #include "scrape/series_int.h"
 #include "storage/start.h"
 
-#include <stdlib.h>
-
 #define SAMPLES_USUAL_MAX 4000000 /* more than the longest body holds of lines as exporters write them */
 
 void intake_init(struct intake *in, uint64_t seed)
@@ -159,8 +157,7 @@ static void append_exemplars(struct intake *in, series_ref ref, int64_t t, bool 
                                 .has_t = p->exemplar_has_t };
         n += expfmt_exemplar(p, &in->memory, &e->labels, &ignored);
     }
-    if (n > 1)
-        qsort(in->exemplars, n, sizeof *in->exemplars, by_time);
+    mem_sort(in->exemplars, n, sizeof *in->exemplars, by_time);
     for (size_t i = 0; i < n; i++)
         refused += append_exemplar(in->page.appender, ref, &in->exemplars[i]) == APPEND_EXEMPLAR_OUT_OF_ORDER;
     if (refused && refused == n) { /* else a part of them was there before, which is usual */

@@ -15,8 +15,6 @@
 #include "scrape/cache_int.h"
 #include "scrape/job_int.h"
 
-#include <stdlib.h>
-
 struct pool {
     struct scrape_job *job;
     const struct target_set *set;
@@ -274,8 +272,7 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
         now[i]->job = jobs[i]; /* after the last find(): a name belongs to its job */
     p->v = mem_dup(now, (n + 1) * sizeof(struct pool *));
     p->n = n;
-    if (n)
-        qsort(p->v, n, sizeof(struct pool *), by_name);
+    mem_sort(p->v, n, sizeof(struct pool *), by_name);
     lock_give(&p->lock);
     for (size_t i = 0; i < old_count; i++) {
         if (!old[i]->gone)

@@ -64,8 +64,7 @@ static void add(struct done_list *l, struct done d)
 
 static void sort(struct done_list *l)
 {
-    if (l->n)
-        qsort(l->v, l->n, sizeof *l->v, ulid_cmp);
+    mem_sort(l->v, l->n, sizeof *l->v, ulid_cmp);
 }
 
 static void done_with(struct shipper *s, struct done d)
@@ -201,8 +200,7 @@ static void list_local(struct shipper *s, struct local *l, struct err *err)
         else if (is_gone(s, &u))
             *err = (struct err){ 0 };
     }
-    if (l->n)
-        qsort(l->v, l->n, sizeof *l->v, block_meta_cmp);
+    mem_sort(l->v, l->n, sizeof *l->v, block_meta_cmp);
     buf_deinit(&names);
 }
 

@@ -9,8 +9,6 @@
 #include "storeapi/topics.h"
 #include "wire/pb.h"
 
-#include <stdlib.h>
-
 /* gRPC's codes, which io/grpc_server.h names. */
 enum { OK = 0, CANCELLED = 1, UNKNOWN = 2, INVALID_ARGUMENT = 3, RESOURCE_EXHAUSTED = 8, UNIMPLEMENTED = 12, UNAVAILABLE = 14 };
 
@@ -313,8 +311,7 @@ static bool serve_series(struct serving *s, struct err *err)
     for (size_t i = 0; i < s->parts_count; i++)
         if (!gather_part(s, &s->parts[i], err))
             return false;
-    if (s->rows_count)
-        qsort(s->rows, s->rows_count, sizeof(struct row *), by_labels);
+    mem_sort(s->rows, s->rows_count, sizeof(struct row *), by_labels);
     if (!write_rows(s, err))
         return false;
     return (flush(s) && warn(s)) || err_set(err, ERR_CANCELLED, "the client has gone");

@@ -13,8 +13,6 @@
 #include "base/mem.h"
 #include "storage/merge.h"
 
-#include <stdlib.h>
-
 #define MAX_BLOCK_MS (31 * 24 * 3600 * INT64_C(1000))
 #define STALLED_BYTES (256u << 20)
 
@@ -100,8 +98,7 @@ static bool scan_dir(struct tsdb *db, struct scan *s, struct err *err)
             scan_block(db, name, &u, s);
     }
     buf_deinit(&names);
-    if (s->n)
-        qsort(s->v, s->n, sizeof(struct block *), block_cmp);
+    mem_sort(s->v, s->n, sizeof(struct block *), block_cmp);
     return ok;
 }
 

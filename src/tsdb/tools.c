@@ -6,8 +6,6 @@
 #include "block/chunkenc/histogram.h"
 #include "tsdb/db_int.h"
 
-#include <stdlib.h>
-
 /* ---- list ---- */
 
 static struct tsdb_block_info info_of(const struct block *b, struct arena *a)
@@ -39,8 +37,7 @@ static bool open_all(struct fs *fs, struct str dir, struct block_list *l, struct
             l->v[l->n++] = b;
         }
     }
-    if (l->n)
-        qsort(l->v, l->n, sizeof(struct block *), block_cmp);
+    mem_sort(l->v, l->n, sizeof(struct block *), block_cmp);
     buf_deinit(&names);
     return ok;
 }
@@ -84,8 +81,7 @@ static struct tally *tally_of(struct tallies *t, struct str key)
 static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *a, struct storage_count **out,
                         size_t *out_n)
 {
-    if (n)
-        qsort(v, n, sizeof *v, storage_count_cmp);
+    mem_sort(v, n, sizeof *v, storage_count_cmp);
     *out_n = n < limit ? n : limit;
     *out = arena_alloc_array(a, *out_n + 1, sizeof **out);
     for (size_t i = 0; i < *out_n; i++)

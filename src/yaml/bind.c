@@ -13,6 +13,7 @@
 
 #include "base/go_duration.h"
 #include "base/map.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "yaml/bind_int.h"
@@ -20,7 +21,6 @@
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #define FIELDS_MAX        160 /* of one object, inlined ones included */
 #define REPEATS_MAX       100 /* of one key in one object, by merges: each time copies what is there */
@@ -240,8 +240,7 @@ static int entry_cmp(const void *a, const void *b)
 
 static void sort_entries(void *v, size_t n, size_t size)
 {
-    if (n > 1)
-        qsort(v, n, size, entry_cmp);
+    mem_sort(v, n, size, entry_cmp);
 }
 
 void str_map_sort(struct str_pair *v, size_t n)

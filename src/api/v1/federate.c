@@ -6,8 +6,6 @@
 #include "expfmt/samples.h"
 #include "http/compress.h"
 
-#include <stdlib.h>
-
 struct newest {
     struct labels labels;
     int64_t t;
@@ -101,8 +99,7 @@ static void write_all(struct api_call *c, struct newest_list *all, struct arena 
     struct expfmt_samples w = { .out = &c->res->body,
                                 .choice = expfmt_negotiate_samples(http_request_header(c->req, STR("Accept"))) };
     const struct labels external = external_labels(c);
-    if (all->n)
-        qsort(all->v, all->n, sizeof *all->v, newest_order);
+    mem_sort(all->v, all->n, sizeof *all->v, newest_order);
     size_t capacity = 0;
     for (size_t i = 0; i < all->n; i++)
         capacity = all->v[i].labels.n > capacity ? all->v[i].labels.n : capacity;

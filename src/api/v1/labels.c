@@ -4,8 +4,6 @@
 #include "base/mem.h"
 #include "base/utf8.h"
 
-#include <stdlib.h>
-
 /* What the list is without, kept for the answer. */
 static void keep_warnings(struct api_call *c, const struct querier *q)
 {
@@ -143,8 +141,7 @@ static bool list_of_series(struct api_call *c, struct querier *q, struct arena *
         if (!ok)
             return false;
     }
-    if (all->n)
-        qsort(all->v, all->n, sizeof *all->v, labels_order);
+    mem_sort(all->v, all->n, sizeof *all->v, labels_order);
     size_t k = 0;
     for (size_t i = 0; i < all->n; i++)
         if (i == 0 || !labels_eq(all->v[i], all->v[k - 1]))

@@ -4,8 +4,6 @@
 #include "base/mem.h"
 #include "base/num.h"
 
-#include <stdlib.h>
-
 #define METADATA_AGE_MS 3600000
 
 static bool number_param(struct api_call *c, const char *name, int64_t *v)
@@ -130,8 +128,7 @@ static void work_metadata(struct api_call *c)
     if (c->v1->pools)
         scrape_pools_read(c->v1->pools, collect_pool, &f);
     bool ok = collect_families(&f, &err);
-    if (f.n)
-        qsort(f.order, f.n, sizeof(struct family *), family_order);
+    mem_sort(f.order, f.n, sizeof(struct family *), family_order);
     if (ok)
         answer_families(c, &f);
     map_deinit(&f.by_name);

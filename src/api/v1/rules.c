@@ -2,10 +2,9 @@
  * filtered out and pages are decided on the way, so that the answer is never in memory as a whole. */
 #include "api/v1/v1_int.h"
 
+#include "base/mem.h"
 #include "base/num.h"
 #include "crypto/hash.h"
-
-#include <stdlib.h>
 
 #define PIECE_BYTES 32768
 
@@ -172,8 +171,7 @@ static void keep_piece(struct rules_body *b, const struct rule_view *r)
 
 static void write_pieces(struct rules_body *b)
 {
-    if (b->rules)
-        qsort(b->pieces, b->rules, sizeof *b->pieces, compare_rules);
+    mem_sort(b->pieces, b->rules, sizeof *b->pieces, compare_rules);
     for (size_t i = 0; i < b->rules; i++)
         jw_raw(&b->w, b->pieces[i].text);
 }

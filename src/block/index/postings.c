@@ -8,6 +8,7 @@
 #include "block/index/postings.h"
 
 #include "base/bytes.h"
+#include "base/mem.h"
 
 #include <stdlib.h>
 
@@ -275,8 +276,7 @@ static struct postings *union_array(struct arena *a, struct postings **v, size_t
             out[count++] = v[i]->at;
     }
     ASSERT(count <= total);
-    if (count)
-        qsort(out, count, sizeof *out, by_number);
+    mem_sort(out, count, sizeof *out, by_number);
     for (size_t i = 0; i < count; i++) {
         if (unique == 0 || out[unique - 1] != out[i])
             out[unique++] = out[i];

@@ -17,8 +17,6 @@
 #include "block/bytes.h"
 #include "wire/crc.h"
 
-#include <stdlib.h>
-
 #define HEAD_MAGIC        0x0130BC91u
 #define HEAD_VERSION      1
 #define HEAD_HEADER_BYTES 8
@@ -85,8 +83,7 @@ static bool list_files(struct mapper *m, struct err *err)
         f->finished = f->synced = true;
         ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) && m->fs->size(m->fs, f->file, &f->size, err);
     }
-    if (m->files_count)
-        qsort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
+    mem_sort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
     buf_deinit(&names);
     return ok;
 }

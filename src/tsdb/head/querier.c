@@ -11,8 +11,6 @@
 #include "block/chunkenc/chunk.h"
 #include "storage/merge.h"
 
-#include <stdlib.h>
-
 #define LABELS_AHEAD 64 /* series whose labels are made under one taking of the index lock */
 
 struct head_querier {
@@ -428,8 +426,7 @@ static int by_sym(const void *x, const void *y)
 static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit, struct strs *out, struct err *err)
 {
     size_t unique = 0;
-    if (n)
-        qsort(v, n, sizeof *v, by_sym);
+    mem_sort(v, n, sizeof *v, by_sym);
     for (size_t i = 0; i < n; i++) {
         if (unique == 0 || v[unique - 1] != v[i])
             v[unique++] = v[i];

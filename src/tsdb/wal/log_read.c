@@ -12,8 +12,6 @@
 #include "wire/snappy.h"
 #include "wire/zstd.h"
 
-#include <stdlib.h>
-
 #define WAL_READ_BYTES (8u * WAL_PAGE_BYTES)
 
 enum fragment { FRAGMENT_PAD, FRAGMENT_FULL, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
@@ -46,8 +44,7 @@ bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
         out->v[out->n++] = number;
     }
     buf_deinit(&names);
-    if (out->n)
-        qsort(out->v, out->n, sizeof *out->v, by_number);
+    mem_sort(out->v, out->n, sizeof *out->v, by_number);
     return true;
 }
 

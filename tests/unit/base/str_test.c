@@ -124,6 +124,22 @@ static void hash_depends_on_every_byte_and_the_length(void **state)
     }
 }
 
+static void lists_are_searched_from_the_front_and_sorted_without_repeats(void **state)
+{
+    (void)state;
+    static const char *const words[] = { "a", "", NULL };
+    struct str v[] = { STR("b"), STR("a"), STR("b"), STR("c"), STR("a") };
+    assert_int_equal(str_index(v, 5, STR("a")), 1);
+    assert_int_equal(str_index(v, 3, STR("c")), 3);
+    assert_true(str_among(v, 4, STR("c")) && !str_among(v, 3, STR("c")));
+    assert_false(str_list_has(&(struct str_list){ 0 }, nothing));
+    assert_true(str_is_one_of(nothing, words) && !str_is_one_of(STR("b"), words));
+    assert_int_equal(str_sort_unique(NULL, 0, 0), 0);
+    assert_int_equal(str_sort_unique(v, 5, 0), 3);
+    assert_true(str_eq(v[0], STR("a")) && str_eq(v[1], STR("b")) && str_eq(v[2], STR("c")));
+    assert_int_equal(str_sort_unique(v, 5, 2), 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -136,6 +152,7 @@ int main(void)
         cmocka_unit_test(case_is_ascii_only),
         cmocka_unit_test(ascii_classes_hold_for_every_byte),
         cmocka_unit_test(hash_depends_on_every_byte_and_the_length),
+        cmocka_unit_test(lists_are_searched_from_the_front_and_sorted_without_repeats),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
