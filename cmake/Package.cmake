@@ -23,7 +23,7 @@ target_link_libraries(gen_docs PRIVATE ${ALL_LIBRARIES})
 foreach(program tocsin tocsinctl)
   set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/../lib/tocsin")
   target_link_options(${program} PRIVATE -Wl,--disable-new-dtags)
-  if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64") # 0.4 MB less; Debian 12's linker has it for no other
+  if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT TOCSIN_SANITIZE) # 0.4 MB less; Debian 12's linker has it for no other
     target_link_options(${program} PRIVATE -Wl,-z,pack-relative-relocs)
   endif()
 endforeach()
