@@ -221,14 +221,6 @@ static void place_leave(struct place *p)
 
 /* ---- what discovery says ---- */
 
-static bool is_in(const struct forward_places *places, struct str url)
-{
-    for (size_t i = 0; i < places->urls_count; i++)
-        if (str_eq(places->urls[i], url))
-            return true;
-    return false;
-}
-
 static struct place *find(const struct forward_io *f, size_t section, struct str url)
 {
     for (struct place *p = f->places; p; p = p->next)
@@ -270,7 +262,7 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
             place_new(f, at, s->places.urls[i]);
     for (struct place *p = f->places, *next; p; p = next) {
         next = p->next;
-        if (p->section == at && !p->leaving && !is_in(&s->places, p->url))
+        if (p->section == at && !p->leaving && !str_among(s->places.urls, s->places.urls_count, p->url))
             place_leave(p);
     }
     count_discovered(f);

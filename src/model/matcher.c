@@ -10,8 +10,6 @@
 #include "model/matcher_int.h"
 #include "regex/effort.h"
 
-#include <stdlib.h>
-
 struct str match_op_text(enum match_op op)
 {
     static const struct str texts[] = {
@@ -92,10 +90,8 @@ static bool parse(struct arena *a, enum matcher_mode mode, struct str text, bool
     struct err utf8_err = { 0 }, classic_err = { 0 };
     bool utf8_ok = parse_with(matchers_parse_utf8, a, text, one, &utf8, &utf8_err);
     bool classic_ok = parse_with(matchers_parse_classic, a, text, one, &classic, &classic_err);
-    if (!utf8_ok && !classic_ok) {
-        *err = classic_err;
-        return false;
-    }
+    if (!utf8_ok && !classic_ok)
+        return err_copy(err, &classic_err);
 
     bool disagreement = utf8_ok && classic_ok && !matchers_eq(&utf8, &classic);
     if (notice != NULL) {
@@ -179,8 +175,7 @@ static int by_name_value_op(const void *x, const void *y)
 
 void matchers_sort(struct matchers *ms)
 {
-    if (ms->n > 1)
-        qsort(ms->v, ms->n, sizeof *ms->v, by_name_value_op);
+    mem_sort(ms->v, ms->n, sizeof *ms->v, by_name_value_op);
 }
 
 bool matcher_matches_value(const struct matcher *m, struct str value)

@@ -12,8 +12,6 @@
 #include "wire/snappy.h"
 #include "wire/zstd.h"
 
-#include <stdlib.h>
-
 #define WAL_READ_BYTES (8u * WAL_PAGE_BYTES)
 
 enum fragment { FRAGMENT_PAD, FRAGMENT_FULL, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
@@ -37,8 +35,7 @@ bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
         buf_deinit(&names);
         if (own.code == ERR_NOT_FOUND)
             return true;
-        *err = own;
-        return false;
+        return err_copy(err, &own);
     }
     for (rest = buf_view(&names); names_next(&rest, &name);) {
         if (!name_number(name, &number))
@@ -47,8 +44,7 @@ bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
         out->v[out->n++] = number;
     }
     buf_deinit(&names);
-    if (out->n)
-        qsort(out->v, out->n, sizeof *out->v, by_number);
+    mem_sort(out->v, out->n, sizeof *out->v, by_number);
     return true;
 }
 
