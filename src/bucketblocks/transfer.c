@@ -1,10 +1,10 @@
 /* Blocks on their way into a bucket and out of it, and marks: O1 to O4 of bucketblocks.h. */
+#include "base/base64.h"
 #include "base/mem.h"
 #include "block/file.h"
 #include "bucketblocks/bucketblocks.h"
 #include "crypto/hash.h"
 #include "json/writer.h"
-#include "wire/base64.h"
 
 #define PIECE_BYTES ((size_t)128 << 10)
 

@@ -3,9 +3,9 @@
  * only: what was decoded here is wiped. */
 #include "gossip/packet_int.h"
 
+#include "base/base64.h"
 #include "base/mem.h"
 #include "crypto/aead.h"
-#include "wire/base64.h"
 
 #define KEYS_MAX 64
 

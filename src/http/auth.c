@@ -1,10 +1,10 @@
 /* Credentials: RFC 7617 and AWS Signature Version 4. */
 #include "http/auth.h"
 
+#include "base/base64.h"
 #include "base/clock.h"
 #include "base/mem.h"
 #include "crypto/hash.h"
-#include "wire/base64.h"
 #include "yaml/bind.h"
 
 #include <string.h>

@@ -1,11 +1,11 @@
 #include "http/cloud_token.h"
 
+#include "base/base64.h"
 #include "crypto/hash.h"
 #include "crypto/rsa.h"
 #include "http/json_members.h"
 #include "http/oauth.h"
 #include "http/url.h"
-#include "wire/base64.h"
 #include "json/writer.h"
 
 #define ASSERTION_TYPE "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"

@@ -1,6 +1,7 @@
 /* OAuth 2.0: client credentials (RFC 6749 4.4) and JWT bearer (RFC 7523 2.1). */
 #include "http/oauth.h"
 
+#include "base/base64.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "crypto/hash.h"
@@ -11,7 +12,6 @@
 #include "http/url.h"
 #include "json/reader.h"
 #include "json/writer.h"
-#include "wire/base64.h"
 
 static const int64_t ASSERTION_LIFE_S = 600; /* as upstream: token endpoints refuse one that lives long */
 

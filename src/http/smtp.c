@@ -7,9 +7,9 @@
  * E3  Commands are built from texts without CR and LF only. */
 #include "http/smtp.h"
 
+#include "base/base64.h"
 #include "base/utf8.h"
 #include "crypto/hash.h"
-#include "wire/base64.h"
 
 #include <stdio.h>
 #include <string.h>

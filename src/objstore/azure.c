@@ -1,11 +1,11 @@
 #include "objstore/azure_int.h"
 
+#include "base/base64.h"
 #include "base/num.h"
 #include "crypto/hash.h"
 #include "http/url.h"
 #include "json/xml.h"
 #include "model/config_types.h"
-#include "wire/base64.h"
 
 #include <stdlib.h>
 

@@ -1,12 +1,12 @@
 #include "objstore/rest.h"
 
+#include "base/base64.h"
 #include "crypto/hash.h"
 #include "http/auth.h"
 #include "http/url.h"
 #include "json/xml.h"
 #include "model/config_types.h"
 #include "model/gotime.h"
-#include "wire/base64.h"
 
 #define DATE_LAYOUT "Mon, 02 Jan 2006 15:04:05 GMT"
 

@@ -7,10 +7,10 @@
  * S3  Parts are sent four at a time; an upload that fails is taken back. */
 #include "objstore/sending_int.h"
 
+#include "base/base64.h"
 #include "base/num.h"
 #include "crypto/hash.h"
 #include "io/http_blocking.h"
-#include "wire/base64.h"
 
 #define RETRIES         10
 #define PAUSE_FIRST_MS  100

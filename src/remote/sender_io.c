@@ -1,6 +1,7 @@
 /* Who is sent to: entries come, stay and go with the configuration; one clock for all of them. */
 #include "remote/sender_io.h"
 
+#include "base/base64.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "block/file.h"
@@ -8,7 +9,6 @@
 #include "io/fs_posix.h"
 #include "io/tls.h"
 #include "remote/send/far_end_int.h"
-#include "wire/base64.h"
 #include "yaml/emit.h"
 
 /* Commits are looked at together, for a part of the time that a sample may wait for others anyway. */

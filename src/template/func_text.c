@@ -2,10 +2,10 @@
  * title follows the words of Go's x/text/cases; Alertmanager's puts the rest of a word in lower case, Prometheus's leaves it. */
 #include "template/func_int.h"
 
+#include "base/base64.h"
 #include "base/utf8.h"
 #include "http/url.h"
 #include "regex/effort.h"
-#include "wire/base64.h"
 
 #include <stdlib.h>
 #include <unicase.h>

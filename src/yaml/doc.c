@@ -9,6 +9,7 @@
  * limit in proportion to the text. libyaml's own queue is bounded by the text. Only the first document is read. */
 #include "yaml/doc.h"
 
+#include "base/base64.h"
 #include "base/buf.h"
 #include "base/map.h"
 #include "base/mem.h"
@@ -216,45 +217,11 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
     return count_alias(c, add_steps(n->steps, 1));
 }
 
-static const struct str base64_digits = STR_INIT("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/");
-
-/* Standard base64 with padding; line breaks are skipped, as Go's decoder does. */
-static bool decode_base64(struct str s, struct buf *out)
-{
-    uint32_t bits = 0;
-    unsigned count = 0, padding = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        char ch = s.p[i];
-        if (ch == '\n' || ch == '\r')
-            continue;
-        size_t v = str_find_byte(base64_digits, ch);
-        if (ch == '=' && count % 4 >= 2) {
-            padding++;
-            v = 0;
-        } else if (v == STR_NPOS || padding) {
-            return false;
-        }
-        bits = bits << 6 | (uint32_t)v;
-        if (++count % 4 == 0) {
-            unsigned bytes = 3 - padding;
-            for (unsigned b = 0; b < bytes; b++)
-                buf_byte(out, (char)(bits >> (16 - 8 * b) & 0xff));
-            bits = 0;
-            if (padding && i + 1 < s.n && str_trim_set(str_from(s, i + 1), STR("\r\n")).n)
-                return false;
-        }
-    }
-    return count % 4 == 0;
-}
-
 static bool decode_binary(struct composer *c, struct yaml_node *n)
 {
     struct buf b = { 0 };
-    bool ok = decode_base64(n->text, &b);
-    if (ok)
-        ok = copy_text(c, buf_view(&b), &n->text);
-    else
-        ok = object_later(c, n, "yaml: !!binary value contains invalid base64 data");
+    bool ok = base64_decode(n->text, BASE64_STD, &b) ? copy_text(c, buf_view(&b), &n->text)
+                                                     : object_later(c, n, "yaml: !!binary value contains invalid base64 data");
     buf_deinit(&b);
     return ok;
 }

@@ -5,6 +5,7 @@
  * libyaml only fails on a wrong order of events or without memory; both are asserts. */
 #include "yaml/emit.h"
 
+#include "base/base64.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
@@ -134,32 +135,15 @@ static bool is_base60(struct str s)
     return i == s.n;
 }
 
-static void encode_base64(struct buf *out, struct str s)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const size_t line = 70;
-    size_t total = (s.n + 2) / 3 * 4, written = 0;
-    for (size_t i = 0; i < s.n; i += 3) {
-        uint32_t bits = (uint32_t)(unsigned char)s.p[i] << 16;
-        bits |= i + 1 < s.n ? (uint32_t)(unsigned char)s.p[i + 1] << 8 : 0;
-        bits |= i + 2 < s.n ? (uint32_t)(unsigned char)s.p[i + 2] : 0;
-        for (unsigned d = 0; d < 4; d++) {
-            buf_byte(out, i + d > s.n ? '=' : digits[bits >> (18 - 6 * d) & 63]);
-            if (total >= line && ++written % line == 0)
-                buf_byte(out, '\n');
-        }
-    }
-    if (total >= line && written % line != 0)
-        buf_byte(out, '\n');
-}
-
 static void emit_binary(struct yaml_emitter *e, struct str s)
 {
-    struct buf b = { 0 };
-    encode_base64(&b, s);
-    struct str text = buf_view(&b);
-    bool lines = str_find_byte(text, '\n') != STR_NPOS;
-    emit_scalar(e, text, "tag:yaml.org,2002:binary", lines ? YAML_LITERAL_SCALAR_STYLE : YAML_PLAIN_SCALAR_STYLE);
+    const size_t line = 70;
+    struct buf text = { 0 }, b = { 0 };
+    base64_encode(s, BASE64_STD, &text);
+    for (size_t at = 0; at < text.n; at += line)
+        buf_printf(&b, text.n < line ? "%.*s" : "%.*s\n", STR_ARG(str_sub(buf_view(&text), at, line)));
+    emit_scalar(e, buf_view(&b), "tag:yaml.org,2002:binary", text.n < line ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
+    buf_deinit(&text);
     buf_deinit(&b);
 }
 

@@ -2,11 +2,11 @@
  * another status than 200 are the scraper's. */
 #include "lib/shared.h"
 
+#include "base/base64.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "expfmt/parse.h"
 #include "model/sample.h"
-#include "wire/base64.h"
 
 #include <math.h>
 #include <stdlib.h>

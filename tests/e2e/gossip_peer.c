@@ -7,6 +7,7 @@
  *             [--tls-cert F --tls-key F --tls-ca F]
  * Lines: `listening NAME ADDRESS`, `started [ERROR]`, `member joined|left NAME tocsin=0|1`, `view ready=0|1 position=N
  * NAME=ADDRESS...`, `deliver KEY update|full HEX`, `need_state own=0|1`, `left`. */
+#include "base/base64.h"
 #include "base/mem.h"
 #include "crypto/aead.h"
 #include "gossip/gossip_io.h"
@@ -15,7 +16,6 @@
 #include "io/fs_posix.h"
 #include "io/loop.h"
 #include "io/tls.h"
-#include "wire/base64.h"
 
 #include <signal.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* Any bytes as snappy, zstd, gzip or deflate: decoded within the limit or refused. The first byte chooses. */
+#include "base/base64.h"
 #include "lib/zlib_decode.h"
-#include "wire/base64.h"
 #include "wire/gzip.h"
 #include "wire/snappy.h"
 #include "wire/zstd.h"

@@ -1,10 +1,10 @@
 #include "lib/pb_text.h"
 
+#include "base/base64.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "lib/scenario.h"
 #include "model/sample.h"
-#include "wire/base64.h"
 #include "wire/pb.h"
 #include "wire/varint.h"
 

@@ -1,10 +1,10 @@
 /* oci_sd: instances of Oracle's cloud. */
+#include "base/base64.h"
 #include "base/map.h"
 #include "crypto/rsa.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/lists.h"
 #include "model/gotime.h"
-#include "wire/base64.h"
 
 struct oci_config {
     struct kind_config common;

@@ -1,9 +1,9 @@
 /* ovhcloud_sd: dedicated servers and VPS of OVHcloud. */
+#include "base/base64.h"
 #include "base/num.h"
 #include "crypto/hash.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/lists.h"
-#include "wire/base64.h"
 
 struct ovhcloud_config {
     struct kind_config common;

@@ -1,6 +1,6 @@
 #include "discovery/kubernetes/client.h"
 
-#include "wire/base64.h"
+#include "base/base64.h"
 
 #include <stdio.h>
 

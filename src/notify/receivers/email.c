@@ -3,6 +3,7 @@
  *
  * What must be unique or random in a message (its id, the boundary) is derived from the group, the integration and the
  * time by SHA-256: this is a core, it has no random source. */
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "crypto/hash.h"
 #include "http/header.h"
@@ -11,7 +12,6 @@
 #include "notify/receivers/email_message.h"
 #include "notify/receivers_config.h"
 #include "notify/send.h"
-#include "wire/base64.h"
 
 #include <inttypes.h>
 

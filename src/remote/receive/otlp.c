@@ -3,6 +3,7 @@
  *
  * OT1  Names of attributes point into the message, unless they are no UTF-8. Texts that were made live in t->arena: the request's, within a point its own.
  * OT2  The batch is not partial while the request is walked, so in_batch_problem() is false, and ends the walk. */
+#include "base/base64.h"
 #include "base/map.h"
 #include "base/num.h"
 #include "base/utf8.h"
@@ -10,7 +11,6 @@
 #include "remote/receive/batch_int.h"
 #include "remote/receive/otlp_int.h"
 #include "remote/receive/receiver_int.h"
-#include "wire/base64.h"
 #include "wire/pb.h"
 
 #include <math.h>

@@ -1,8 +1,8 @@
 /* OTLP's JSON form is its protobuf messages field by field, so it becomes those bytes, by this table. Members that are not in it are
  * passed over. */
+#include "base/base64.h"
 #include "json/reader.h"
 #include "remote/receive.h"
-#include "wire/base64.h"
 #include "wire/pb.h"
 #include "wire/varint.h"
 

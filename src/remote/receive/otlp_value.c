@@ -1,8 +1,8 @@
 /* Values as labels. Go prints maps with their keys in order; what is nested too deeply is left out. */
+#include "base/base64.h"
 #include "base/mem.h"
 #include "json/writer.h"
 #include "remote/receive/otlp_int.h"
-#include "wire/base64.h"
 #include "wire/pb.h"
 
 #include <math.h>

@@ -2,6 +2,7 @@
  * SI2  What was found lives in `memory` until the next time, which begins when it is old: then nobody holds a text of it. */
 #include "remote/send/sign_in_io.h"
 
+#include "base/base64.h"
 #include "base/mem.h"
 #include "crypto/aead.h"
 #include "http/aws.h"
@@ -9,7 +10,6 @@
 #include "http/oauth.h"
 #include "io/clock_io.h"
 #include "io/env.h"
-#include "wire/base64.h"
 
 #define FILE_BYTES_MAX (1u << 20)
 #define TIMEOUT_MS     30000

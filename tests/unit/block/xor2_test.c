@@ -6,10 +6,10 @@
 
 #include <cmocka.h>
 
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "block/chunkenc/xor.h"
-#include "wire/base64.h"
 
 static const char *const chunks[] = {
     "000d00d00f3ff00000000000009875284bfff580f0005bffdf3e85cb5271806ffefc0000000430c70ae181f60f3f21e44003acfefffffffde796c1b8ea9dfb0788f70016d480",

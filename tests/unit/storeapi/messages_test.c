@@ -1,7 +1,7 @@
 /* StoreAPI's messages, against bytes that an independent server and client agreed on. */
 #include "storeapi/messages.h"
 
-#include "wire/base64.h"
+#include "base/base64.h"
 #include "wire/pb.h"
 
 #include <setjmp.h>

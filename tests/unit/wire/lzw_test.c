@@ -4,8 +4,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/base64.h"
 #include "base/rng.h"
-#include "wire/base64.h"
 #include "wire/lzw.h"
 
 static void small_texts_encode_to_gos_bytes(void **state)

@@ -4,8 +4,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/base64.h"
 #include "base/rng.h"
-#include "wire/base64.h"
 
 static void rfc_4648_vectors_hold(void **state)
 {

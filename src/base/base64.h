@@ -1,8 +1,8 @@
 /* Base64 (RFC 4648) in its four usual shapes, and hex. Decoders are as strict as Go's: line breaks (\r \n) are skipped,
  * padding must be right where the shape has it and absent where not, trailing bits are not checked. Output is appended
  * and left as it was on failure. Thread: any. */
-#ifndef TOCSIN_WIRE_BASE64_H
-#define TOCSIN_WIRE_BASE64_H
+#ifndef TOCSIN_BASE_BASE64_H
+#define TOCSIN_BASE_BASE64_H
 
 #include "base/buf.h"
 #include "base/str.h"

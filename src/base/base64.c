@@ -1,6 +1,6 @@
 /* Base64 and hex. The decoder reads quanta of four characters; a short one is only good at the end, with its padding in
  * the padded shapes and without it in the raw ones. */
-#include "wire/base64.h"
+#include "base/base64.h"
 
 #include <stdint.h>
 
