@@ -337,17 +337,19 @@ static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_
 {
     (void)state;
     static const char *const later[] = { "2{2'instance' 3'i1'} 4{1=1767226500}", "2{2'job' 3'j1'} 4{1=1767226500}" };
-    for (size_t i = 0; i < 2 * ARRAY_LEN(later); i++) {
+    for (size_t i = 0; i < 3 * ARRAY_LEN(later); i++) {
         struct world w;
         struct arena a;
         begin(&w);
         arena_init(&a, ARENA_NO_LIMIT);
         silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 10);
-        struct alert_slot *s = put(&w, 1, 0, 900);
-        if (i % 2)
+        if (i % 3 == 2) /* the alert comes when it is over, and never hears of it */
             steps_of(&w, 10);
-        assert_int_equal(muted(&w, i % 2 ? 20 : 5, s), !(i % 2));
-        struct str record = pb_literal(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 2]);
+        struct alert_slot *s = put(&w, 1, 0, 900);
+        if (i % 3 == 1)
+            steps_of(&w, 10);
+        assert_int_equal(muted(&w, i % 3 ? 20 : 5, s), !(i % 3));
+        struct str record = pb_literal(&a, "{1{1'%.36s' %s 5{1=1767225630}} 2{1=1767229999}}", w.id, later[i / 3]);
         silence_store_replica(w.silences).merge(w.silences, at(30), record, 1, NULL, NULL);
         assert_int_equal(muted(&w, 30, s), 1);
         steps_of(&w, 10);
