@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "lib/alert_world.h"
+#include "lib/silence_match.h"
 
 #include <malloc.h>
 #include <stdio.h>

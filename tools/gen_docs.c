@@ -70,6 +70,33 @@ static struct section *section_at(struct page *p, struct str path)
     return s;
 }
 
+static const char *kind_text(enum bind_kind kind)
+{
+    static const char *const texts[BIND_KIND_KINDS] = {
+        [BIND_KIND_BOOL] = "boolean",
+        [BIND_KIND_TRISTATE] = "boolean or absent",
+        [BIND_KIND_I64] = "integer",
+        [BIND_KIND_OPT_I64] = "integer or absent",
+        [BIND_KIND_U64] = "unsigned integer",
+        [BIND_KIND_F64] = "number",
+        [BIND_KIND_STR] = "string",
+        [BIND_KIND_GO_NS] = "duration (Go)",
+        [BIND_KIND_ENUM] = "one of a list",
+        [BIND_KIND_STRS] = "list of strings",
+        [BIND_KIND_STR_MAP] = "map of strings",
+        [BIND_KIND_STR_LISTS] = "map of lists of strings",
+        [BIND_KIND_SCALAR] = "string",
+        [BIND_KIND_SCALARS] = "list of strings",
+        [BIND_KIND_TREE] = "any value",
+        [BIND_KIND_OBJECT] = "object",
+        [BIND_KIND_POINTER] = "object",
+        [BIND_KIND_INLINE] = "keys",
+        [BIND_KIND_LIST] = "list of objects",
+        [BIND_KIND_MAP] = "map of objects",
+    };
+    return texts[kind];
+}
+
 static void write_type(struct buf *out, const struct bind *f)
 {
     if (f->kind == BIND_KIND_ENUM) {
@@ -81,7 +108,7 @@ static void write_type(struct buf *out, const struct bind *f)
             }
         return;
     }
-    buf_c(out, bind_kind_text(f->kind));
+    buf_c(out, kind_text(f->kind));
 }
 
 static void write_row(struct page *p, struct buf *out, struct str path, struct str key, const struct bind *f)

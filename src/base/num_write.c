@@ -128,9 +128,6 @@ static char *put_e(char *p, const struct shortest *s, char e)
         p = put(p, s->digits + 1, s->count - 1);
     }
     int exponent = s->point - 1;
-    bool zero = s->count == 1 && s->digits[0] == '0';
-    if (zero)
-        exponent = 0;
     *p++ = e;
     *p++ = exponent < 0 ? '-' : '+';
     if (exponent < 0)
@@ -323,21 +320,12 @@ char *num_put_row(char *p, const struct num_lead *leads, const double *v, size_t
 
 void num_write_json_f64(struct buf *b, double v)
 {
-    double magnitude = fabs(v);
-    if (magnitude == 0 || (magnitude >= 1e-6 && magnitude < 1e21)) {
-        num_write_f64(b, v, 'f', -1);
-        return;
-    }
     ASSERT(!isnan(v) && !isinf(v)); /* JSON has no word for them: the caller's decision */
-    struct shortest s;
-    shortest_of(magnitude, &s);
-    char text[NUM_F64_MAX];
-    size_t n = (size_t)(put_e(text, &s, 'e') - text);
-    if (text[n - 2] == '0' && text[n - 3] == '-') { /* e-09 to e-9 */
+    char text[NUM_PLAIN_MAX];
+    size_t n = (size_t)(num_put_plain(text, v) - text);
+    if (str_ends(str_of(text, n - 1), STR("e-0"))) { /* e-09 to e-9 */
         text[n - 2] = text[n - 1];
         n--;
     }
-    if (v < 0)
-        buf_byte(b, '-');
     buf_append(b, text, n);
 }

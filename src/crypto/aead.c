@@ -120,11 +120,6 @@ void guarded_free(struct guarded *g)
     *g = (struct guarded){ 0 };
 }
 
-struct str guarded_view(const struct guarded *g)
-{
-    return str_of(g->p ? (const char *)g->p : "", g->n);
-}
-
 void crypto_wipe(void *p, size_t n)
 {
     if (n)

@@ -40,7 +40,6 @@ struct guarded {
 };
 void guarded_set(struct guarded *g, struct str bytes); /* copies; frees what was there */
 void guarded_free(struct guarded *g);                  /* wipes; fine if empty */
-struct str guarded_view(const struct guarded *g);
 void crypto_wipe(void *p, size_t n); /* not optimised away */
 
 #endif

@@ -496,10 +496,14 @@ static void write_bucket(struct buf *b, const struct histogram_bucket *bucket)
     buf_c(b, bucket->upper_inclusive ? "]:" : "):");
 }
 
-static void write_buckets(struct buf *b, const struct float_histogram *h, bool whole)
+void float_histogram_write(struct buf *b, const struct float_histogram *h)
 {
     struct histogram_walk w;
     struct histogram_bucket bucket;
+    buf_c(b, "{count:");
+    num_write_f64(b, h->count, 'g', -1);
+    buf_c(b, ", sum:");
+    num_write_f64(b, h->sum, 'g', -1);
     histogram_walk_start(&w, h, false);
     while (histogram_walk_next(&w, &bucket)) {
         if (bucket.count == 0)
@@ -513,31 +517,7 @@ static void write_buckets(struct buf *b, const struct float_histogram *h, bool w
                 bucket.upper = -inner;
         }
         write_bucket(b, &bucket);
-        if (whole)
-            buf_i64(b, (int64_t)bucket.count);
-        else
-            num_write_f64(b, bucket.count, 'g', -1);
+        num_write_f64(b, bucket.count, 'g', -1);
     }
     buf_byte(b, '}');
-}
-
-void float_histogram_write(struct buf *b, const struct float_histogram *h)
-{
-    buf_c(b, "{count:");
-    num_write_f64(b, h->count, 'g', -1);
-    buf_c(b, ", sum:");
-    num_write_f64(b, h->sum, 'g', -1);
-    write_buckets(b, h, false);
-}
-
-void int_histogram_write(struct buf *b, const struct int_histogram *h)
-{
-    struct arena a;
-    struct float_histogram f;
-    arena_init(&a, ARENA_NO_LIMIT);
-    float_histogram_from_int(&a, h, &f);
-    buf_printf(b, "{count:%llu, sum:", (unsigned long long)h->count);
-    num_write_f64(b, h->sum, 'g', -1);
-    write_buckets(b, &f, true);
-    arena_deinit(&a);
 }

@@ -137,6 +137,5 @@ bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b);
 
 /* {count:12, sum:18.4, [-0.001,0.001]:2, (0.5,1]:4}: Prometheus's String(). */
 void float_histogram_write(struct buf *b, const struct float_histogram *h);
-void int_histogram_write(struct buf *b, const struct int_histogram *h);
 
 #endif

@@ -101,19 +101,6 @@ static struct zone *zone_new(struct str name)
     return z;
 }
 
-struct zone *zone_fixed(struct str name, int32_t offset_s)
-{
-    struct zone *z = zone_new(name);
-    struct zone_type *type = ARENA_NEW(&z->arena, struct zone_type);
-    *type = (struct zone_type){ offset_s, false, z->name };
-    z->times = utc_times;
-    z->time_types = utc_time_types;
-    z->times_count = 1;
-    z->types = type;
-    z->types_count = 1;
-    return z;
-}
-
 /* The rule, POSIX's TZ: CET-1CEST,M3.5.0,M10.5.0/3 */
 
 static bool take(struct str *s, char c)

@@ -35,8 +35,6 @@ MUST_CHECK struct zone *zone_load(struct fs *fs, struct str name, struct zone *l
 /* The process's zone by Go's rules: tz_env is the TZ variable (tz_set false: not set, then /etc/localtime; empty or not
  * loadable: UTC). Never fails. zone_name() is "Local". */
 struct zone *zone_load_local(struct fs *fs, bool tz_set, struct str tz_env);
-/* A zone with one offset for all times. The name may be empty. */
-struct zone *zone_fixed(struct str name, int32_t offset_s);
 struct zone *zone_utc(void);
 
 struct zone *zone_retain(struct zone *z);

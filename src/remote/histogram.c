@@ -30,9 +30,8 @@ static bool add_varints(const struct pb_field *f, int64_t *into, size_t *n)
         return true;
     }
     while (f->type == PB_LEN && pb_packed_varint(&packed, &v, &failed)) {
-        const struct pb_field one = { .value = v };
         if (into)
-            into[*n] = pb_s64(&one);
+            into[*n] = pb_s64(&(struct pb_field){ .value = v });
         ++*n;
     }
     return !failed;

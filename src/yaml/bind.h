@@ -267,6 +267,5 @@ bool bind_is_zero(const struct bind_type *type, const void *object);
  * A type that holds itself is entered once. */
 typedef void bind_visit(void *arg, struct str path, const struct bind_type *owner, const struct bind *field);
 void bind_walk(const struct bind_type *type, bind_visit *visit, void *arg);
-const char *bind_kind_text(enum bind_kind kind); /* "string", "list of objects" ... */
 
 #endif

@@ -324,30 +324,3 @@ void bind_walk(const struct bind_type *type, bind_visit *visit, void *arg)
     walk_type(&w, type);
     buf_deinit(&w.path);
 }
-
-const char *bind_kind_text(enum bind_kind kind)
-{
-    static const char *const texts[BIND_KIND_KINDS] = {
-        [BIND_KIND_BOOL] = "boolean",
-        [BIND_KIND_TRISTATE] = "boolean or absent",
-        [BIND_KIND_I64] = "integer",
-        [BIND_KIND_OPT_I64] = "integer or absent",
-        [BIND_KIND_U64] = "unsigned integer",
-        [BIND_KIND_F64] = "number",
-        [BIND_KIND_STR] = "string",
-        [BIND_KIND_GO_NS] = "duration (Go)",
-        [BIND_KIND_ENUM] = "one of a list",
-        [BIND_KIND_STRS] = "list of strings",
-        [BIND_KIND_STR_MAP] = "map of strings",
-        [BIND_KIND_STR_LISTS] = "map of lists of strings",
-        [BIND_KIND_SCALAR] = "string",
-        [BIND_KIND_SCALARS] = "list of strings",
-        [BIND_KIND_TREE] = "any value",
-        [BIND_KIND_OBJECT] = "object",
-        [BIND_KIND_POINTER] = "object",
-        [BIND_KIND_INLINE] = "keys",
-        [BIND_KIND_LIST] = "list of objects",
-        [BIND_KIND_MAP] = "map of objects",
-    };
-    return texts[kind];
-}

@@ -131,11 +131,11 @@ static void guarded_secrets_are_copies(void **state)
     guarded_set(&g, str_of(secret, 6));
     crypto_wipe(secret, 6);
     assert_memory_equal(secret, "\0\0\0\0\0\0", 6);
-    assert_true(str_eq(guarded_view(&g), STR("secret")));
-    guarded_set(&g, str_sub(guarded_view(&g), 0, 3)); /* from itself */
-    assert_true(str_eq(guarded_view(&g), STR("sec")));
+    assert_true(str_eq(str_of((const char *)g.p, g.n), STR("secret")));
+    guarded_set(&g, str_sub(str_of((const char *)g.p, g.n), 0, 3)); /* from itself */
+    assert_true(str_eq(str_of((const char *)g.p, g.n), STR("sec")));
     guarded_set(&g, STR(""));
-    assert_int_equal(guarded_view(&g).n, 0);
+    assert_int_equal(g.n, 0);
     guarded_free(&g);
     guarded_free(&g);
 }

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "lib/alert_world.h"
 #include "lib/alloc_count.h"
+#include "lib/silence_match.h"
 
 #include <stdio.h>
 

@@ -27,10 +27,11 @@ static void expect(const char *text, bool keep_classic, const char *shown)
             continue;
         assert_true(expfmt_labels(&p, &a, &ls, &duplicate, &err));
         labels_write(&out, ls);
+        struct float_histogram of_int;
         if (p.h)
-            int_histogram_write(&out, p.h);
-        else if (p.fh)
-            float_histogram_write(&out, p.fh);
+            float_histogram_from_int(&a, p.h, &of_int);
+        if (p.h || p.fh)
+            float_histogram_write(&out, p.h ? &of_int : p.fh);
         else
             buf_printf(&out, " %g", p.value);
         buf_byte(&out, '\n');

@@ -129,14 +129,6 @@ static void text_shows_populated_buckets(void **state)
                                       .positive = SIDE({ 0, 1 }, { 1, 2 }, { 2, 3 }),
                                       .custom_values = bounds, .custom_values_count = 2 };
     text_is(&custom, "{count:6, sum:1e+21, [-Inf,-1]:1, (-1,5]:2, (5,+Inf]:3}");
-    struct histogram_span span = { 0, 2 };
-    int64_t deltas[] = { 1, 1 };
-    struct int_histogram ints = { .count = 4, .zero_count = 1, .zero_threshold = 0.001, .sum = 2,
-                                  .positive = { &span, 1, deltas, 2 } };
-    struct buf b = { 0 };
-    int_histogram_write(&b, &ints);
-    assert_string_equal(b.p, "{count:4, sum:2, [-0.001,0.001]:1, (0.5,1]:1, (1,2]:2}");
-    buf_deinit(&b);
 }
 
 static void equal_layouts_add_in_place(void **state)

@@ -104,9 +104,10 @@ static void days_count_from_both_ends_of_the_month(void **state)
 static void the_zone_decides_what_day_it_is(void **state)
 {
     (void)state;
+    const struct str an_hour_east = STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0" "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2" "\0\0\16\20\0\0X\0");
     struct interval_range sunday = { 0, 0 }, hour = { 0, 60 };
     struct time_interval iv = { .weekdays = { &sunday, 1, true }, .times = { &hour, 1, true },
-                                .zone = zone_fixed(STR("X"), 3600) };
+                                .zone = zone_parse(STR("X"), an_hour_east, &(struct err){ 0 }) };
     const int64_t sunday_midnight_utc = 1704585600; /* 2024-01-07 */
     assert_false(time_interval_contains(&iv, sunday_midnight_utc));
     assert_true(time_interval_contains(&iv, sunday_midnight_utc - 3600));

@@ -253,14 +253,9 @@ static void names_are_looked_up_as_go_does(void **state)
     buf_deinit(&b);
 }
 
-static void a_fixed_zone_has_one_offset(void **state)
+static void no_zone_is_utc(void **state)
 {
     (void)state;
-    struct zone *z = zone_fixed(STR("X"), -3600);
-    offset_is(z, 0, -3600, "X");
-    offset_is(z, INT64_MIN, -3600, "X");
-    zone_release(zone_retain(z));
-    zone_release(z);
     offset_is(NULL, 0, 0, "UTC");
     assert_true(str_eq(zone_name(NULL), STR("UTC")));
 }
@@ -276,7 +271,7 @@ int main(void)
         cmocka_unit_test(abbreviations_are_found),
         cmocka_unit_test(damaged_files_are_refused_at_every_length),
         cmocka_unit_test(names_are_looked_up_as_go_does),
-        cmocka_unit_test(a_fixed_zone_has_one_offset),
+        cmocka_unit_test(no_zone_is_utc),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

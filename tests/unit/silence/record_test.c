@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "lib/pb_literal.h"
+#include "lib/silence_match.h"
 #include "silence/silence.h"
 
 #define TIMES "3{1=10} 4{1=500} 5{1=10} "

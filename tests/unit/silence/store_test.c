@@ -5,6 +5,7 @@
 #include <cmocka.h>
 
 #include "silence/silence.h"
+#include "lib/silence_match.h"
 #include "wire/pb.h"
 #include "wire/pb_time.h"
 
