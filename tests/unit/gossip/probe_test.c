@@ -447,6 +447,25 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
     }
 }
 
+static void a_tcp_ack_does_not_count_for_the_next_round(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    struct buf b = { 0 };
+    msg_ack_encode(&b, &(struct msg_ack){ .seq = until_ping() });
+    one_pass(&o, 500);
+    const uint64_t id = one_effect(&o, GOSSIP_DIAL)->stream;
+    one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+    buf_deinit(&b);
+    one_forget(&o);
+    one_pass(&o, 500);
+    assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
+    (void)until_ping();
+    one_pass(&o, 1000); /* no answer of any kind */
+    assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
+}
+
 static void who_is_too_old_for_it_gets_no_tcp_ping(void **state)
 {
     (void)state;
@@ -539,6 +558,7 @@ int main(void)
         T(health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_one),
         T(an_answer_mends_the_health_unless_the_ping_could_not_be_sent),
         T(only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once),
+        T(a_tcp_ack_does_not_count_for_the_next_round),
         T(who_is_too_old_for_it_gets_no_tcp_ping),
         T(every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps),
         T(answers_carry_news_only_to_the_senders_host_or_a_member),

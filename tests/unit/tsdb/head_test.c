@@ -384,6 +384,20 @@ static void late_samples_outlive_the_chunks_that_their_log_names(void **state)
 
 /* ---- edges of time ---- */
 
+static void a_late_sample_at_the_first_instant_of_a_block_is_kept(void **state)
+{
+    (void)state;
+    struct memfs *m = memfs_new();
+    struct tsdb *db = open_db(m, 0);
+    put_one(db, NOW + 1000);
+    put_one(db, NOW);
+    put_one(db, NOW + 3 * BLOCK);
+    tsdb_maintain(db, NOW + 3 * BLOCK, NULL);
+    assert_int_equal(samples_in(db), 3);
+    tsdb_close(db);
+    memfs_free(m);
+}
+
 static void the_window_for_late_samples_includes_its_first_instant(void **state)
 {
     (void)state;
@@ -978,6 +992,7 @@ int main(void)
         cmocka_unit_test(readers_see_whole_batches_while_writers_and_maintenance_run),
         cmocka_unit_test(log_reads_back_the_same_with_and_without_helpers),
         cmocka_unit_test(noisy_chunks_survive_growth_and_restart),
+        cmocka_unit_test(a_late_sample_at_the_first_instant_of_a_block_is_kept),
         cmocka_unit_test(the_window_for_late_samples_includes_its_first_instant),
         cmocka_unit_test(a_query_that_begins_at_the_last_sample_of_a_block_finds_it),
         cmocka_unit_test(late_samples_outlive_the_chunks_that_their_log_names),
