@@ -9,17 +9,19 @@ import sys
 
 from tidy import ROOT, tracked
 
-# It reads no headers of the system, and must be told which of their macros are loops.
+# It reads no headers of the system, and must be told which of their macros are loops or types.
 DEFINES = ["_GNU_SOURCE", "__GNUC__", 'TOCSIN_VERSION="0"', "json_object_foreach(o,k,v)=while(each(o,&k,&v))",
-           "json_object_keylen_foreach(o,k,n,v)=while(each(o,&k,&n,&v))"]
+           "json_object_keylen_foreach(o,k,n,v)=while(each(o,&k,&n,&v))",
+           *(f"{kind}_{macro}" for kind in ("LIST", "TAILQ")
+             for macro in ("HEAD(n,t)=struct n{struct t*first;}", "ENTRY(t)=struct{struct t*next;}"))]
 # Findings that were read and are none: (check, files, why). No files: anywhere.
 EXCUSED = [
     ("readdirCalled", "", "no DIR is shared between threads, and glibc deprecates readdir_r()"),
     ("getpwuidCalled", "ctl/silence_add_cmd.c", "one thread"),
     ("shiftTooManyBitsSigned", "", "x >> 63 spreads the sign, as gcc and clang define it; << is UBSan's to judge"),
-    ("shiftNegativeLHS", "base/num.c", "likewise a shift to the right"),
+    ("shiftNegativeLHS", "base/num_write.c", "likewise a shift to the right"),
     ("zerodivcond", "base/go_duration.c", "the unit is a power of ten above what is left"),
-    ("uninitvar", "block/ulid.c process/auto_reload.c model/histogram_math.c", "filled through a pointer"),
+    ("uninitvar", "block/ulid.c process/auto_reload.c model/histogram_math.c model/gotime.c", "filled through a pointer"),
     ("ctuuninitvar", "crypto/hash.c", "only its address is taken"),
     ("legacyUninitvar", "io/http_client_tls.c io/tls_session.c", "takes the member .data for the variable"),
     ("nullPointerRedundantCheck", "compactor/penalty.c", "one of the two is there"),

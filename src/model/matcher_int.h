@@ -16,7 +16,8 @@ MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, st
 
 /* A list, or with `one` exactly one matcher, into an empty list, which after an error is only to be released. */
 typedef bool matcher_parser(struct matcher_list *list, struct str text, bool one, struct err *err);
-MUST_CHECK matcher_parser matchers_parse_classic, matchers_parse_utf8;
+MUST_CHECK matcher_parser matchers_parse_classic;
+MUST_CHECK matcher_parser matchers_parse_utf8;
 
 /* White space (Unicode) or one of {}!=~,\"'` : ends an unquoted text, and makes a name be printed quoted. */
 bool matcher_rune_is_reserved(uint32_t r);

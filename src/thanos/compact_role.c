@@ -114,7 +114,7 @@ static void run_round(void *arg)
         return;
     }
     r->failed = !ok || compactor_aside(r->compactor);
-    r->err = ok ? (struct err){ 0 } : err;
+    r->err = !ok ? err : (struct err){ 0 };
     role_process_end(&r->process);
 }
 
