@@ -121,6 +121,7 @@ static struct {
 #define HEARD_MS  1000
 #define BEHIND_MS 5000 /* where upstream's queues may still be full: 1,400 bytes a gossip interval */
 #define CALM_MS   20000
+#define STREAM_MS 10000 /* one that was opened into a cut holds its place in an outbox so long (seed 0x66382b14cf493) */
 #define DEATH_MS  60000 /* a round of probes, the longest suspicion of a small mesh (24 s), and what health adds */
 
 /* What must hold once all agree. NULL, or what does not. */
@@ -190,6 +191,10 @@ static bool run_seed(uint64_t seed, size_t nodes)
     int64_t calm = world_now(r.world);
     bool ok = world_run_until(r.world, 400000, 500, settled, &r);
     calm = world_now(r.world) - calm;
+    if (calm < STREAM_MS) {
+        world_run(r.world, STREAM_MS - calm);
+        ok = world_run_until(r.world, 400000, 500, settled, &r);
+    }
     totals.calm_longest_ms = calm > totals.calm_longest_ms ? calm : totals.calm_longest_ms;
     totals.calm_total_ms += calm;
     totals.records += r.records;
