@@ -23,7 +23,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define UNSENT_BYTES (128 << 10) /* made for a client beyond what it has room for: else who reads nothing has megabytes written for it */
 
 enum {
     ACCEPTS_PER_TURN = 64,

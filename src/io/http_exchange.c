@@ -28,6 +28,7 @@
 enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* as Go's server */
     PIECE_BYTES = 64 * 1024,
+    CORKED_BYTES = 128 * 1024,
     FREE_LIST_MAX = 64,
     KEPT_BODY_BYTES = 16 * 1024, /* what a spare exchange may keep */
     EMPTY_PULLS_MAX = 1000,
@@ -375,10 +376,15 @@ bool http_exchange_gone(struct http_exchange *pub)
 
 /* ---- Answering ---- */
 
-/* libmicrohttpd sends chunks no larger than a connection's memory: the kernel is to make full segments of them. */
-static void cork(const struct exchange *x, int on)
+/* For a client that has shown that it reads. libmicrohttpd sends chunks no larger than a connection's memory: the kernel is to make
+ * full segments of them, and must hold more than one for that. */
+static void cork(struct exchange *x, bool on)
 {
-    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
+    if (x->corked == on)
+        return;
+    x->corked = on;
+    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_CORK, &(int){ on }, sizeof(int));
+    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ on ? CORKED_BYTES : UNSENT_BYTES }, sizeof(int));
 }
 
 static size_t take_of_piece(struct exchange *x, char *out, size_t max)
@@ -394,8 +400,7 @@ static size_t take_of_piece(struct exchange *x, char *out, size_t max)
 static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
-    if (pos == 0)
-        cork(x, true);
+    cork(x, pos >= CORKED_BYTES);
     size_t n = take_of_piece(x, out, max);
     for (int pulls = 0; !x->piece_last && (n == 0 || (n < max && pos > 0 && pulls == 0)); pulls++) {
         buf_reset(&x->piece);

@@ -19,6 +19,7 @@
 
 enum conn_phase { CONN_HEADERS, CONN_BODY, CONN_HANDLED, CONN_WRITING, CONN_IDLE };
 
+enum { UNSENT_BYTES = 16 * 1024 }; /* made for a client beyond what it has room for: else who reads nothing has megabytes written for it */
 enum { HURRY_MS = 2000 }; /* for a client in the reserve to say what it wants */
 
 /* What is known of a connection when it is accepted; libmicrohttpd carries it along as the client's address. */
@@ -117,7 +118,7 @@ struct exchange {
     bool pulled, pull_ok; /* the first piece of the answer is made */
     struct buf piece; /* of a pulled body */
     size_t piece_at;
-    bool piece_last;
+    bool piece_last, corked;
     struct exchange *next_free;
 };
 
