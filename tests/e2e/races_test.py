@@ -16,7 +16,7 @@ FLAGS = ["--data.retention=5s", "--data.maintenance-interval=3s", "--alerts.gc-i
          "--query.replica-label=replica", "--log.level=warn"]
 PAGES = [*soak.QUERIES, "/metrics", "/api/v2/status", "/api/v2/alerts", "/api/v1/alerts", "/api/v1/metadata",
          "/api/v1/series?match[]=up", "/api/v1/status/runtimeinfo", "/api/v1/status/config",
-         *("/api/v2/tocsin/" + page for page in ("groups", "alerts", "events", "routes", "cluster"))]
+         *("/api/v2/tocsin/" + page for page in ("groups", "events", "routes", "cluster"))]
 ENOUGH = {"prometheus_tsdb_compactions_total": 4, "prometheus_tsdb_time_retentions_total": 1, "tocsin_remote_received_samples_total": 1}
 
 

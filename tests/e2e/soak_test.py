@@ -75,6 +75,7 @@ class World(http.server.BaseHTTPRequestHandler):
 def cluster(folder, config=CONFIG, flags=FLAGS):
     http.server.ThreadingHTTPServer.request_queue_size = 1024
     world = http.server.ThreadingHTTPServer(("127.0.0.1", 0), World)
+    world.handle_error = lambda *_: None  # a reload may end a scrape in its middle
     threading.Thread(target=world.serve_forever, daemon=True).start()
     web, mesh = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
     return [Server(config.format(index=i, folder=folder, world=world.server_port, next=web[(i + 1) % 3]), port=web[i], cluster=mesh[i],
