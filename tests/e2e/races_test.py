@@ -50,7 +50,7 @@ def no_thread_races_with_another():
         finally:
             over.set()
     for r in replicas:
-        assert r.stop(120) == 0, r.output()[-6000:]
+        assert r.stop(120) == 0, r.output().partition("WARNING: ThreadSanitizer")[2][:6000] or r.output()[-2000:]
     for client in clients:
         client.result()
 

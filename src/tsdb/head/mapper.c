@@ -471,13 +471,13 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
         if (!map_file(m, f, &ignored))
             f->map = (struct fs_map){ 0 };
     }
+    const struct fs_map map = f->map; /* another reader may map it any time */
     lock_give(&m->lock);
     if (in_memory || !ok)
         return ok;
-    if (!f->map.p)
+    if (!map.p)
         return read_file(m, f, at, scratch, encoding, bytes, err);
-    if (at >= f->map.n || !parse(f->map.p + at, f->map.n - (size_t)at, encoding, bytes, &need, err) ||
-        need > f->map.n - at)
+    if (at >= map.n || !parse(map.p + at, map.n - (size_t)at, encoding, bytes, &need, err) || need > map.n - at)
         return err_set(err, ERR_CORRUPT, "head chunk at %llu of file %u is damaged", (unsigned long long)at, f->number);
     return true;
 }
