@@ -49,12 +49,17 @@ void expfmt_write_float(struct buf *b, double v)
 static void write_header(const struct writer *w)
 {
     static const char *const types[] = {
-        [METRIC_COUNTER] = "counter",     [METRIC_FCOUNTER] = "counter", [METRIC_GAUGE] = "gauge",
-        [METRIC_HISTOGRAM] = "histogram", [METRIC_SUMMARY] = "summary",
+        [METRIC_COUNTER] = " counter\n",     [METRIC_FCOUNTER] = " counter\n", [METRIC_GAUGE] = " gauge\n",
+        [METRIC_HISTOGRAM] = " histogram\n", [METRIC_SUMMARY] = " summary\n",
     };
-    buf_printf(w->out, "# HELP %s ", w->family->name);
+    const struct str name = str_c(w->family->name);
+    buf_str(w->out, STR("# HELP "));
+    buf_str(w->out, name);
+    buf_byte(w->out, ' ');
     expfmt_write_escaped(w->out, str_c(w->family->help), false);
-    buf_printf(w->out, "\n# TYPE %s %s\n", w->family->name, types[w->family->type]);
+    buf_str(w->out, STR("\n# TYPE "));
+    buf_str(w->out, name);
+    buf_c(w->out, types[w->family->type]);
 }
 
 static int by_key(const void *x, const void *y)
