@@ -3,6 +3,7 @@
 `all` runs every one of them and writes their tables into docs/performance.md, below its own text."""
 import argparse
 import importlib
+import math
 import os
 import shutil
 import subprocess
@@ -37,12 +38,14 @@ def machine():
 def write_page(opt, tables):
     with open(PAGE, encoding="utf-8") as f:
         text = f.read().split("## Figures\n")[0]
-    text += f"## Figures\n\n{version(opt.alertmanager)}, {version(opt.prometheus)}; {machine()}.\n"
+    peers = ", ".join(version(p) for p in (opt.alertmanager, opt.prometheus, opt.thanos) if p)
+    text += f"## Figures\n\n{peers}; {machine()}{'; --quick' if opt.quick else ''}.\n"
     for title, rows in tables:
         text += f"\n### {title}\n\n| | peer | tocsin | ratio |\n|---|---:|---:|---:|\n"
         for what, peer, own, unit, more, _ in rows[-6:] if len(rows) > ROWS_MAX else rows:  # sums come last
-            if peer and own:
-                text += f"| {what} | {number(peer)} {unit} | {number(own)} {unit} | {harness.ratio(peer, own, more):.1f}x |\n"
+            ratio = f"{harness.ratio(peer, own, more):.1f}x" if peer and own else ""
+            if not math.isnan(peer + own):
+                text += f"| {what.strip()} | {number(peer)} {unit} | {number(own)} {unit} | {ratio} |\n"
     with open(PAGE, "w", encoding="utf-8") as f:
         f.write(text)
 
@@ -55,10 +58,13 @@ def main():
     parser.add_argument("--only", default="", help="of the parts of a bench that has several (bursts, tsdb): those with this text")
     parser.add_argument("--alertmanager", default="/usr/bin/prometheus-alertmanager")
     parser.add_argument("--prometheus", default="/usr/bin/prometheus")
-    parser.add_argument("--thanos", default="thanos", help="of longterm")
+    parser.add_argument("--thanos", default=shutil.which("thanos"), help="of longterm, which `all` leaves out without it: Debian has none")
     parser.add_argument("--vmagent", default=shutil.which("vmagent"), help="of scrape; Debian has it in victoria-metrics")
     opt = parser.parse_args()
-    for name in [n for n in KNOWN if n not in ("bursts", "longterm")] if opt.name == "all" else [opt.name]:  # bursts has no peer, Debian no Thanos
+    if opt.name == "longterm" and not opt.thanos:
+        parser.error("longterm needs --thanos")
+    compared = [n for n in KNOWN if n != "bursts" and (n != "longterm" or opt.thanos)]  # bursts has no peer
+    for name in compared if opt.name == "all" else [opt.name]:
         importlib.import_module(name).run(opt)
     if opt.name == "all":
         write_page(opt, harness.SHOWN)
