@@ -59,7 +59,7 @@ class Peer:
             time.sleep(0.0005)
         if self.ready_ms is None:
             raise SystemExit(f"{name} does not become ready: {open(self.log.name, 'rb').read()[-600:]!r}")
-        self.connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=120)
+        self.connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=1200)  # Alertmanager takes minutes for 10,000 alerts by 10,000 silences
 
     def call(self, method, path, body=None):
         headers = {"Content-Type": "application/json"} if body is not None else {}
