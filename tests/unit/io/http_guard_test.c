@@ -6,9 +6,10 @@
 
 #include "io/http_guard.h"
 #include "io/http_guard_int.h"
-#include "io/http_server.h"
+#include "io/http_server_int.h"
 #include "unit/io/net_fixture.h"
 
+#include <semaphore.h>
 #include <stdatomic.h>
 
 /* bcrypt of "secret", cost 4. */
@@ -138,32 +139,38 @@ static void a_body_is_accepted_after_the_comparison(void **state)
     stop(&f);
 }
 
-/* "secret", slow enough that more come than can be compared meanwhile. */
-static const struct http_guard_user slow = { STR_INIT("slow"),
-                                             STR_INIT("$2b$09$VTLY1eeow2qheqBnFroVq.ZfzRSdzgpj8JiQbLwmApATWSa/N36y2") };
+/* Tickets whose comparison does not end before the test says so. */
+static sem_t comparing, may_end, ended;
+
+static void end_when_told(struct guard_ticket *t)
+{
+    (void)t;
+    sem_post(&comparing);
+    sem_wait(&may_end);
+    sem_post(&ended);
+}
 
 static void a_right_password_that_has_no_turn_is_not_refused(void **state)
 {
     (void)state;
     struct fixture f;
-    int fds[2 * HTTP_GUARD_QUEUE_MAX];
-    size_t answered[600] = { 0 };
-    start(&f, &(struct http_guard_spec){ .users = &slow, .users_count = 1 });
-    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
-        fds[i] = dial(http_server_port(f.server, 0));
-        send_text(fds[i], "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nAuthorization: Basic c2xvdzpzZWNyZXQ=\r\n\r\n");
+    struct guard_ticket held[1 + HTTP_GUARD_QUEUE_MAX / 4];
+    start(&f, &(struct http_guard_spec){ .users = &alice, .users_count = 1 });
+    sem_init(&comparing, 0, 0);
+    sem_init(&may_end, 0, 0);
+    sem_init(&ended, 0, 0);
+    for (size_t i = 0; i < ARRAY_LEN(held); i++) { /* one is compared, and the address has its share of the queue */
+        held[i] = (struct guard_ticket){ .guard = f.guard, .hash = STR(HASH), .holder = { .n = 4, .b = { 127, 0, 0, 1 } }, .done = end_when_told };
+        assert_true(guard_compare(f.server->comparer, &held[i]));
+        if (i == 0)
+            sem_wait(&comparing);
     }
-    for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
-        struct buf b = { 0 };
-        read_all(fds[i], &b);
-        assert_true(b.n > 12);
-        answered[(b.p[9] - '0') * 100 + (b.p[10] - '0') * 10 + b.p[11] - '0']++;
-        buf_deinit(&b);
-        close(fds[i]);
+    expect(&f, GOOD, "HTTP/1.1 503 ");
+    for (size_t i = 0; i < ARRAY_LEN(held); i++) {
+        sem_post(&may_end);
+        sem_wait(&ended);
     }
-    assert_int_equal(answered[200] + answered[503], ARRAY_LEN(fds));
-    assert_true(answered[200] > 0);
-    assert_true(answered[503] > 0);
+    expect(&f, GOOD, "HTTP/1.1 200 ");
     stop(&f);
 }
 
