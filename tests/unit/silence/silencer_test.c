@@ -333,6 +333,31 @@ static void up_to_eight_new_silences_are_tried_and_more_are_looked_up(void **sta
     end(&w);
 }
 
+/* A query takes one expired silence out of the index; the other one stays there, and is news all the same. */
+static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither(void **state)
+{
+    (void)state;
+    for (size_t prolonged = 0; prolonged < 2; prolonged++) {
+        struct world w;
+        struct arena a;
+        struct str ids[2];
+        begin(&w);
+        arena_init(&a, ARENA_NO_LIMIT);
+        for (size_t i = 0; i < 2; i++) {
+            silence(&w, 0, MATCH_EQ, "instance", "i1", 0, 10);
+            ids[i] = arena_str(&a, str_of(w.id, 36));
+        }
+        steps_of(&w, 10);
+        struct alert_slot *s = put(&w, 1, 20, 900);
+        assert_int_equal(muted(&w, 20, s), 0);
+        struct str record = pb_literal(&a, "{1{1'%.36s' 2{2'instance' 3'i1'} 4{1=1767226500} 5{1=1767225630}} 2{1=1767229999}}", ids[prolonged].p);
+        silence_store_replica(w.silences).merge(w.silences, at(30), record, 1, NULL, NULL);
+        assert_int_equal(muted(&w, 30, s), 1);
+        arena_deinit(&a);
+        end(&w);
+    }
+}
+
 static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better(void **state)
 {
     (void)state;
@@ -375,6 +400,7 @@ int main(void)
         cmocka_unit_test(a_silence_is_matched_in_one_go_if_the_index_names_4096_alerts_at_most),
         cmocka_unit_test(each_set_is_matched_by_its_rarest_value),
         cmocka_unit_test(up_to_eight_new_silences_are_tried_and_more_are_looked_up),
+        cmocka_unit_test(whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither),
         cmocka_unit_test(a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
