@@ -60,14 +60,20 @@ static struct web_call *web_call_of(struct api_call *c)
     return container_of(c, struct web_call, call);
 }
 
-static void measure_for_prometheus(struct web *w, const struct web_call *c)
+/* body: NULL if it is yet to be made. */
+static void measure(struct web *w, const struct web_call *c, struct str handler, const struct buf *body)
 {
-    struct arena *a = c->call.req->arena;
-    struct str values[2] = { c->handler, arena_printf(a, "%d", c->call.res->status) };
-    counter_add_shared(metric_vec_counter(w->prometheus_stats.requests, values), 1);
+    const struct str code = arena_printf(c->call.req->arena, "%d", c->call.res->status);
+    const struct str values[3] = { handler, method_label(c->call.req->method), code };
+    histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
+    if (body && !c->is_api)
+        histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
+    if (!w->prometheus_stats.requests)
+        return;
+    counter_add_shared(metric_vec_counter(w->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
     histogram_observe(metric_vec_histogram(w->prometheus_stats.duration, values), stopwatch_seconds(c->watch));
-    if (!c->call.res->pull)
-        histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)c->call.res->body.n);
+    if (body)
+        histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
 }
 
 static void measured_finish(struct api_call *call)
@@ -76,15 +82,8 @@ static void measured_finish(struct api_call *call)
     struct web *w = c->web;
     if (c->is_v1 && call->route.route) /* of what was asked for, only what exists has a name here */
         c->handler = arena_printf(call->req->arena, "/api/v1%s", call->route.route->pattern);
-    if (c->handler.n && w->prometheus_stats.requests)
-        measure_for_prometheus(w, c);
-    if (c->handler.n) {
-        struct str method = method_label(call->req->method);
-        struct str values[3] = { c->handler, method, arena_printf(call->req->arena, "%d", call->res->status) };
-        histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
-        if (!c->is_api)
-            histogram_observe(metric_vec_histogram(w->stats.size, values), (double)call->res->body.n);
-    }
+    if (c->handler.n)
+        measure(w, c, c->handler, call->res->pull ? NULL : &call->res->body);
     if (c->counted) {
         int left = atomic_fetch_sub(&w->gets, 1) - 1;
         gauge_set(&w->stats.in_flight, left);
@@ -113,13 +112,25 @@ static void lead_to(struct api_call *c, int status, struct str path)
 
 /* ---- handlers ---- */
 
+/* Pulled, so that neither the alert thread nor, if it takes long, a thread that answers others writes the page. */
+static bool pull_metrics(void *arg, struct buf *out, bool *done)
+{
+    const struct web_call *c = arg;
+    expfmt_write(out, c->web->registry);
+    measure(c->web, c, STR("/metrics"), out);
+    *done = true;
+    return true;
+}
+
 static void metrics_done(struct api_ask *q)
 {
     struct api_call *c = q->user;
     struct expfmt_choice choice = expfmt_negotiate(http_request_header(c->req, STR("Accept")));
     c->res->status = 200;
     http_response_set_header(c->res, STR("Content-Type"), choice.content_type);
-    expfmt_write(&c->res->body, web_call_of(c)->web->registry);
+    c->res->pull = pull_metrics;
+    c->res->pull_arg = web_call_of(c);
+    web_call_of(c)->handler = STR_EMPTY; /* it is measured when it has been written */
     http_response_compress(c->req, c->res);
     api_finish(c);
 }
