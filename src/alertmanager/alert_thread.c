@@ -663,7 +663,7 @@ static bool start(struct alert_thread *t, struct err *err)
     dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
     if (t->mesh)
         history_log_on_news(t->history, tell_events, t);
-    return loop_thread_start(&t->reader, "reader", loop_new("reader", NULL), err) && thread_start(&t->thread, "alert", run, t, err);
+    return loop_thread_start(&t->reader, "reader", loop_new("reader"), err) && thread_start(&t->thread, "alert", run, t, err);
 }
 
 struct alert_thread *alert_thread_start(const struct process *p, struct send_thread *send, struct mesh_thread *mesh,
@@ -676,8 +676,8 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
     lock_init(&t->lock);
     t->keeper = make_keeper(t);
     t->cards = node_cards_new(p->options->cluster_reconnect_timeout_ns / 1000000);
-    t->loop = loop_new("alert", p->loop_metrics);
-    t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, p->mailbox_metrics, deliver, t);
+    t->loop = loop_new_timed("alert");
+    t->inbox = mailbox_new(t->loop, "alert", INBOX_MAX, deliver, t);
     t->turn = (struct loop_call){ .run = end_turn, .arg = t };
     t->step_timer = (struct loop_timer){ .fire = step_tick, .arg = t };
     t->turn_timer = (struct loop_timer){ .fire = turn_tick, .arg = t };

@@ -35,11 +35,11 @@ struct disk_thread *disk_thread_start(struct loop *owner, void (*done)(void *arg
                                       struct err *err)
 {
     struct disk_thread *d = MEM_NEW(struct disk_thread);
-    d->loop = loop_new("disk", NULL);
+    d->loop = loop_new("disk");
     d->done = done;
     d->arg = arg;
-    d->inbox = mailbox_new(d->loop, "disk", JOBS_MAX, NULL, perform, d);
-    d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, NULL, answered, d);
+    d->inbox = mailbox_new(d->loop, "disk", JOBS_MAX, perform, d);
+    d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, answered, d);
     if (loop_thread_start(&d->thread, "disk", d->loop, err))
         return d;
     disk_thread_stop(d);

@@ -460,8 +460,8 @@ struct event_recorder *event_recorder_start(const struct process *p, struct err 
     r->instance = p->hostname;
     metric_stats_init(metrics, ARRAY_LEN(metrics), &r->stats);
     r->drained = (struct loop_timer){ .fire = drained, .arg = r };
-    r->loop = loop_new("events", NULL);
-    r->inbox = mailbox_new(r->loop, "events", LETTERS_MAX, NULL, deliver, r);
+    r->loop = loop_new("events");
+    r->inbox = mailbox_new(r->loop, "events", LETTERS_MAX, deliver, r);
     r->http = http_client_new(r->loop, &(struct http_client_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
     if (loop_thread_start(&r->thread, "events", r->loop, err)) {
         metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);

@@ -353,8 +353,8 @@ struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct 
         restore(l, buf_view(&l->old_path));
         l->size = restore(l, buf_view(&l->path));
     }
-    l->loop = loop_new("history", NULL);
-    l->inbox = mailbox_new(l->loop, "history", LETTERS_MAX, NULL, write_letter, l);
+    l->loop = loop_new("history");
+    l->inbox = mailbox_new(l->loop, "history", LETTERS_MAX, write_letter, l);
     if (loop_thread_start(&l->thread, "history", l->loop, err))
         return l;
     history_log_stop(l);

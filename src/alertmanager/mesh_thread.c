@@ -561,7 +561,7 @@ struct mesh_thread *mesh_thread_start(const struct process *p, const struct mesh
     lock_init(&m->lock);
     arena_init(&m->status_arena, ARENA_NO_LIMIT);
     arena_init(&m->record_arena, ARENA_NO_LIMIT);
-    m->loop = loop_new("mesh", p->loop_metrics);
+    m->loop = loop_new_timed("mesh");
     m->heard_timer = (struct loop_timer){ .fire = tell_heard, .arg = m };
     m->sync_timer = (struct loop_timer){ .fire = sync_tick, .arg = m };
     m->status = (struct api_cluster){ .status = STR("settling") };

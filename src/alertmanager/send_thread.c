@@ -70,8 +70,8 @@ struct send_thread *send_thread_start(const struct process *p, struct alert_thre
     struct send_thread *s = MEM_NEW(struct send_thread);
     s->alerts = alerts;
     s->turn_end = (struct loop_call){ .run = end_turn, .arg = s };
-    s->loop = loop_new("send", p->loop_metrics);
-    s->inbox = mailbox_new(s->loop, "send", INBOX_MAX, p->mailbox_metrics, deliver, s);
+    s->loop = loop_new_timed("send");
+    s->inbox = mailbox_new(s->loop, "send", INBOX_MAX, deliver, s);
     s->io = notify_io_new(s->loop, &(struct notify_io_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER), .env = env_of,
                                                                 .result = result, .arg = s });
     metric_registry_add(p->registry, http_client_metric_descs, http_client_metric_descs_count,

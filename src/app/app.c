@@ -51,9 +51,6 @@ struct app {
     struct process process;
     struct signals *signals;
     struct arena arena; /* texts that live as long as the process */
-    struct loop_metrics loop_metrics;
-    struct mailbox_metrics mailbox_metrics;
-    struct process_stats process_stats;
     struct app_stats stats;
     struct metric_desc build_info;
 
@@ -351,12 +348,8 @@ static void prepare_web(struct app *a)
 static void register_metrics(struct app *a)
 {
     struct metric_registry *r = a->process.registry;
-    metric_stats_init(loop_metric_descs, loop_metric_descs_count, &a->loop_metrics);
-    metric_stats_init(mailbox_metric_descs, mailbox_metric_descs_count, &a->mailbox_metrics);
     metric_stats_init(web_metrics, web_metrics_count, &a->web.stats);
-    metric_registry_add(r, loop_metric_descs, loop_metric_descs_count, &a->loop_metrics, NULL, NULL);
-    metric_registry_add(r, mailbox_metric_descs, mailbox_metric_descs_count, &a->mailbox_metrics, NULL, NULL);
-    metric_registry_add(r, process_metric_descs, process_metric_descs_count, &a->process_stats, process_stats_collect, NULL);
+    process_metrics_register(r);
     metric_registry_add(r, &a->build_info, 1, &a->stats, NULL, NULL);
     gauge_set(&a->stats.build_info, 1);
     if (a->has_prometheus) {
@@ -534,8 +527,7 @@ int app_run(const struct options *options, const char *commit)
     arena_init(&a->arena, ARENA_NO_LIMIT);
     a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "The build of tocsin that this is.");
     a->build_info.labels = arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
-    a->process = (struct process){ .options = options, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main", NULL),
-                                   .loop_metrics = &a->loop_metrics, .mailbox_metrics = &a->mailbox_metrics };
+    a->process = (struct process){ .options = options, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main") };
     a->process.hostname = gethostname(host, sizeof host - 1) == 0 ? arena_str(&a->arena, str_c(host)) : STR("localhost");
     a->process.reload = reload_new(&(struct reload_options){ .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = options->config_file });
     crypto_init();
@@ -558,8 +550,6 @@ int app_run(const struct options *options, const char *commit)
         log_info("Received shutdown signal, exiting gracefully...");
     loop_free(a->process.loop);
     metric_registry_free(a->process.registry);
-    metric_stats_deinit(loop_metric_descs, loop_metric_descs_count, &a->loop_metrics);
-    metric_stats_deinit(mailbox_metric_descs, mailbox_metric_descs_count, &a->mailbox_metrics);
     metric_stats_deinit(web_metrics, web_metrics_count, &a->web.stats);
     if (a->has_prometheus)
         metric_stats_deinit(web_prometheus_metrics, web_prometheus_metrics_count, &a->web.prometheus_stats);

@@ -125,7 +125,7 @@ static bool read_urls(struct ctl *c, struct ctl_client *cl)
 static struct ctl_client *make_client(struct ctl *c)
 {
     struct ctl_client *cl = MEM_NEW(struct ctl_client);
-    cl->loop = loop_new("ctl", NULL);
+    cl->loop = loop_new("ctl");
     cl->http = http_client_new(cl->loop, &(struct http_client_options){ .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
     arena_init(&cl->config_arena, ARENA_NO_LIMIT);
     http_client_config_init(&cl->config);

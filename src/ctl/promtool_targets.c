@@ -146,7 +146,7 @@ static bool only_statics(const struct discovery_configs *d)
 
 static const struct target_set *find_targets(struct ctl *c, const struct scrape_config *job)
 {
-    struct search s = { .loop = loop_new("ctl", NULL), .settled = only_statics(&job->discovery) };
+    struct search s = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
     const struct discovery_options options = { .loop = s.loop, .fs = fs_posix(), .user_agent = STR("Prometheus/3.14.0"),
                                                .purpose = "scrape", .settle_ms = 100, .updated = updated, .arg = &s };
     const struct discovery_consumer consumer = { .name = job->job_name, .configs = &job->discovery };

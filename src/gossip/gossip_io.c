@@ -663,7 +663,7 @@ struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *
     if (!open_cores(io, o, &keyring, err))
         goto bad;
     io->dns = dns_new(o->loop);
-    io->mailbox = mailbox_new(o->loop, "mesh", MAIL_MAX, o->mailbox_metrics, on_mail, io);
+    io->mailbox = mailbox_new(o->loop, "mesh", MAIL_MAX, on_mail, io);
     return io;
 bad:
     gossip_keyring_free(keyring);

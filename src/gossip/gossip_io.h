@@ -15,7 +15,6 @@
 #include "gossip/peer.h"
 
 struct loop;
-struct mailbox_metrics;
 struct tls_client;
 struct tls_server;
 struct gossip_io;
@@ -64,7 +63,6 @@ struct gossip_io_options { /* copied, but for what is retained or taken over */
     struct gossip_stats *stats;     /* must outlive it */
     struct peer_stats *peer_stats;
     struct gossip_io_stats *io_stats;
-    struct mailbox_metrics *mailbox_metrics; /* may be NULL */
     struct gossip_io_events events;
 };
 struct gossip_io_options gossip_io_options_default(void);

@@ -3,7 +3,6 @@
  * Headers are few (a request has ten, a response HTTP_RESPONSE_HEADERS_MAX at most), so they are searched in order. */
 #include "http/message.h"
 
-
 #include <stdint.h>
 
 /* As Go's net/url since 1.26: a query with more pairs than this is an error as a whole. */

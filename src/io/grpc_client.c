@@ -463,7 +463,7 @@ static struct line *take_line(struct grpc_client *c)
     lock_give(&c->lock);
     if (!l) {
         l = MEM_NEW(struct line);
-        l->loop = loop_new("grpc-client", NULL);
+        l->loop = loop_new("grpc-client");
         l->dns = dns_new(l->loop);
     }
     loop_turn(l->loop, 0);

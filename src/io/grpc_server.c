@@ -601,7 +601,7 @@ struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struc
     struct grpc_server *s = MEM_NEW(struct grpc_server);
     s->o = *o;
     s->o.held_bytes_max = o->held_bytes_max ? o->held_bytes_max : HELD_BYTES_MAX;
-    s->loop = loop_new("grpc", o->loop_metrics);
+    s->loop = loop_new_timed("grpc");
     s->stop = (struct loop_call){ .run = on_stop, .arg = s };
     lock_init(&s->lock);
     pthread_cond_init(&s->changed, NULL);

@@ -52,7 +52,6 @@ struct grpc_server_options {
     /* May be NULL. Server reflection, the one call with many requests: appends the answer to one of them, on the loop. */
     void (*reflect)(struct str request, struct buf *answer);
     struct tls_server *(*tls)(void *arg); /* as tcp_listener_options.tls; NULL: plain */
-    struct loop_metrics *loop_metrics;
     size_t held_bytes_max; /* of all requests, and of answers that are finished and not taken; 0: 512 MiB */
 };
 struct grpc_server;

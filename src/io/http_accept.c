@@ -11,6 +11,7 @@
  *     stopped: the process says so and ends, for its supervisor to start anew. Only time in which this thread itself was
  *     running counts, so that a machine that was stopped does not look like a worker that was. */
 #include "base/log.h"
+#include "base/metric_of_process.h"
 #include "io/clock_io.h"
 #include "io/http_server_int.h"
 #include "io/service.h"
@@ -23,7 +24,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-
 enum {
     ACCEPTS_PER_TURN = 64,
     GIVE_WAY_MAX = 32,   /* connections cut at once, so that not each newcomer has to look through all */
@@ -33,6 +33,10 @@ enum {
     TURN_MS_MAX = 1000,  /* of the time between two looks, what counts */
     HOLDERS = 8,
 };
+
+static struct counter displaced;
+METRIC_OF_PROCESS(COUNTER, displaced, "tocsin_http_server_connections_displaced_total",
+                  "Connections that were closed to make room, because their address held most of them.");
 
 /* IPv6 clients have a /64 each, and may use all of it. */
 static struct ip holder_of(const struct addr *a)
@@ -134,7 +138,7 @@ static bool make_room(struct http_server *s, const struct ip *newcomer, int64_t 
         n = cut_waiting(s, &s->heaviest, 0, now);
     s->heaviest_ms = now;
     s->heaviest_stays = n == 0;
-    counter_add_shared(&s->stats.displaced, n);
+    counter_add_shared(&displaced, n);
     return n > 0;
 }
 

@@ -37,7 +37,7 @@ static struct line *take_line(struct http_blocking *b)
     lock_give(&b->lock);
     if (!l) {
         l = MEM_NEW(struct line);
-        l->loop = loop_new(b->name.p, NULL);
+        l->loop = loop_new(b->name.p);
         l->client = http_client_new(l->loop, &(struct http_client_options){ .user_agent = buf_view(&b->user_agent) });
     }
     loop_turn(l->loop, 0); /* it belongs to this thread now */

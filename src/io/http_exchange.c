@@ -15,6 +15,7 @@
  * X5  After a refusal at the headers a body of at most DISCARD_BYTES_MAX is read and dropped, so that the client gets to
  *     the answer and the connection can go on; a longer one is answered at once, which closes the connection. */
 #include "base/mem.h"
+#include "base/metric_of_process.h"
 #include "base/num.h"
 #include "io/clock_io.h"
 #include "io/http_server_int.h"
@@ -24,6 +25,12 @@
 #include <poll.h>
 #include <string.h>
 #include <sys/socket.h>
+
+static struct gauge connections;
+static struct counter requests, unauthorized;
+METRIC_OF_PROCESS(GAUGE, connections, "tocsin_http_server_connections", "Open connections.");
+METRIC_OF_PROCESS(COUNTER, requests, "tocsin_http_server_requests_total", "Requests that came in.");
+METRIC_OF_PROCESS(COUNTER, unauthorized, "tocsin_http_server_unauthorized_total", "Requests that were refused for missing or wrong credentials.");
 
 enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* as Go's server */
@@ -190,7 +197,7 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
     s->conns = c;
     s->conns_count++;
     s->hurried_count += c->hurried;
-    gauge_set(&s->stats.connections, (double)s->conns_count);
+    gauge_set(&connections, (double)s->conns_count);
     lock_give(&s->lock);
 }
 
@@ -209,7 +216,7 @@ static void forget(struct http_server *s, struct conn *c)
     s->conns_count--;
     s->hurried_count -= c->hurried;
     s->leaving -= c->cut;
-    gauge_set(&s->stats.connections, (double)s->conns_count);
+    gauge_set(&connections, (double)s->conns_count);
 }
 
 static void conn_close(struct worker *w, void **context)
@@ -490,7 +497,7 @@ void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
     x->holder = x->conn->holder;
     atomic_store(&x->state, EXCHANGE_READING);
     atomic_fetch_add(&s->running, 1);
-    counter_add_shared(&s->stats.requests, 1);
+    counter_add_shared(&requests, 1);
     set_phase(x->conn, CONN_HEADERS);
     x->conn->head_due = true;
     struct str target = arena_str(&x->arena, str_c(uri));
@@ -613,7 +620,7 @@ static void refuse_unauthorized(struct exchange *x)
 {
     http_response_header(&x->pub.response, STR("WWW-Authenticate"), STR("Basic"));
     refuse(x, 401, STR("Unauthorized\n"));
-    counter_add_shared(&x->server->stats.unauthorized, 1);
+    counter_add_shared(&unauthorized, 1);
 }
 
 static void apply_verdict(struct exchange *x, enum guard_verdict v)

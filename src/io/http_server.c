@@ -16,6 +16,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metric_of_process.h"
 #include "io/clock_io.h"
 #include "io/http_server_int.h"
 #include "io/listen_int.h"
@@ -49,19 +50,11 @@ enum {
     LISTENERS_MAX = 64,
 };
 
-const struct metric_desc http_server_metric_descs[] = {
-    METRIC(COUNTER, struct http_server_stats, requests, "tocsin_http_server_requests_total", "Requests that came in."),
-    METRIC(COUNTER, struct http_server_stats, unauthorized, "tocsin_http_server_unauthorized_total",
-           "Requests that were refused for missing or wrong credentials."),
-    METRIC(COUNTER, struct http_server_stats, timeouts, "tocsin_http_server_timeouts_total",
-           "Requests that were answered 503 because their handler took longer than the timeout."),
-    METRIC(COUNTER, struct http_server_stats, cut, "tocsin_http_server_connections_cut_total",
-           "Connections that were closed because the client was too slow or idle for too long."),
-    METRIC(COUNTER, struct http_server_stats, displaced, "tocsin_http_server_connections_displaced_total",
-           "Connections that were closed to make room, because their address held most of them."),
-    METRIC(GAUGE, struct http_server_stats, connections, "tocsin_http_server_connections", "Open connections."),
-};
-const size_t http_server_metric_descs_count = ARRAY_LEN(http_server_metric_descs);
+static struct counter timed_out, cut_off;
+METRIC_OF_PROCESS(COUNTER, timed_out, "tocsin_http_server_timeouts_total",
+                  "Requests that were answered 503 because their handler took longer than the timeout.");
+METRIC_OF_PROCESS(COUNTER, cut_off, "tocsin_http_server_connections_cut_total",
+                  "Connections that were closed because the client was too slow or idle for too long.");
 
 struct http_server *server_retain(struct http_server *s)
 {
@@ -173,11 +166,6 @@ uint16_t http_server_port(const struct http_server *s, size_t listener)
     return s->listeners[listener].addr.port;
 }
 
-struct http_server_stats *http_server_stats(struct http_server *s)
-{
-    return &s->stats;
-}
-
 void server_wake(struct http_server *s)
 {
     uint64_t one = 1;
@@ -269,11 +257,11 @@ static void watch_connections(struct http_server *s)
         bool late = is_late(s, c, phase, since, now);
         if (phase == CONN_HANDLED) {
             if (late && c->held && conn_abandon(c))
-                counter_add_shared(&s->stats.timeouts, 1);
+                counter_add_shared(&timed_out, 1);
             continue;
         }
         if ((late || (stopping && phase == CONN_IDLE)) && !c->cut) {
-            counter_add_shared(&s->stats.cut, 1);
+            counter_add_shared(&cut_off, 1);
             if (phase == CONN_WRITING) /* by a reset: to HTTP/1.0 an orderly end says that the answer is whole */
                 setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
             conn_cut(c);

@@ -22,7 +22,6 @@
 
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/metric.h"
 #include "base/str.h"
 #include "http/message.h"
 
@@ -71,13 +70,6 @@ struct http_guard_hooks {
     struct tls_server *(*tls)(void *arg);      /* NULL member: plain HTTP. NULL result: the handshake fails */
 };
 
-struct http_server_stats {
-    struct counter requests, unauthorized, timeouts, cut, displaced;
-    struct gauge connections;
-};
-extern const struct metric_desc http_server_metric_descs[];
-extern const size_t http_server_metric_descs_count;
-
 struct http_server_config {
     const struct http_listener *listeners;
     size_t listeners_count;
@@ -95,7 +87,6 @@ struct http_server *http_server_new(const struct http_server_config *config, str
 struct str http_server_address(const struct http_server *s, size_t listener);
 uint16_t http_server_port(const struct http_server *s, size_t listener);
 MUST_CHECK bool http_server_start(struct http_server *s, struct err *err);
-struct http_server_stats *http_server_stats(struct http_server *s);
 /* Waits at most grace_ms for running exchanges. False if some had to be cut. */
 bool http_server_stop(struct http_server *s, int64_t grace_ms);
 /* Stops (at once) if still running. Exchanges that are still held keep a remainder alive until they are finished. */

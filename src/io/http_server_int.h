@@ -161,7 +161,6 @@ struct http_server {
     struct guard_comparer *comparer;
     struct lane heavy, answers;
     _Atomic int64_t slow_until_ms; /* answers take long to prepare */
-    struct http_server_stats stats;
 
     struct thread watch;
     int wake_fd;

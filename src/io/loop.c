@@ -13,6 +13,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/metric_of_process.h"
 #include "io/clock_io.h"
 
 #include <errno.h>
@@ -24,13 +25,10 @@
 #include <uv.h>
 
 static const double lag_bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.02, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5 };
-
-const struct metric_desc loop_metric_descs[] = {
-    METRIC_HIST_VEC(struct loop_metrics, lag, "tocsin_loop_lag_seconds",
-                    "How long one turn of an event loop took, which is how long an event may have waited for it.", "loop",
-                    lag_bounds),
-};
-const size_t loop_metric_descs_count = ARRAY_LEN(loop_metric_descs);
+static struct metric_vec *lag;
+METRIC_OF_PROCESS(HISTOGRAM, lag, "tocsin_loop_lag_seconds",
+                  "How long one turn of an event loop took, which is how long an event may have waited for it.", .vec_labels = "loop",
+                  .bounds = lag_bounds, .bounds_count = ARRAY_LEN(lag_bounds));
 
 /* How long loop_free() waits for requests on libuv's pool. */
 static const int64_t CLOSE_WAIT_NS = 1000000000;
@@ -226,7 +224,7 @@ static void on_prepare(uv_prepare_t *h)
     l->now_valid = false;
 }
 
-struct loop *loop_new(const char *name, struct loop_metrics *metrics)
+struct loop *loop_new(const char *name)
 {
     struct loop *l = MEM_NEW(struct loop);
     l->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
@@ -247,8 +245,13 @@ struct loop *loop_new(const char *name, struct loop_metrics *metrics)
          uv_check_start(&l->check, on_check);
     ASSERT(rc == 0);
     l->owner = pthread_self();
-    if (metrics)
-        l->lag = metric_vec_histogram(metrics->lag, &(struct str){ name, strlen(name) });
+    return l;
+}
+
+struct loop *loop_new_timed(const char *name)
+{
+    struct loop *l = loop_new(name);
+    l->lag = metric_vec_histogram(lag, &(struct str){ name, strlen(name) });
     return l;
 }
 

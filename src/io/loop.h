@@ -13,7 +13,6 @@
 
 #include "base/clock.h"
 #include "base/heap.h"
-#include "base/metric.h"
 #include "base/str.h"
 
 #include <stdbool.h>
@@ -23,14 +22,9 @@
 struct loop;
 struct uv_loop_s;
 
-struct loop_metrics { /* shared by all loops of the process */
-    struct metric_vec *lag;
-};
-extern const struct metric_desc loop_metric_descs[];
-extern const size_t loop_metric_descs_count;
-
-struct loop *loop_new(const char *name, struct loop_metrics *metrics); /* metrics may be NULL; the name is copied */
-void loop_free(struct loop *l);                                       /* not running; polls and mailboxes closed before */
+struct loop *loop_new(const char *name);       /* the name is copied */
+struct loop *loop_new_timed(const char *name); /* one that must never block: its turns are in tocsin_loop_lag_seconds */
+void loop_free(struct loop *l);                /* not running; polls and mailboxes closed before */
 void loop_run(struct loop *l);   /* until loop_stop(); may be run again */
 void loop_stop(struct loop *l);  /* any thread; the current turn is finished first */
 /* One turn: waits for an event at most timeout_ms (-1: as long as it takes, 0: not at all). For tests and start-up. */

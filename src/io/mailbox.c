@@ -11,21 +11,17 @@
 #include "io/mailbox.h"
 
 #include "base/mem.h"
+#include "base/metric_of_process.h"
 #include "io/clock_io.h"
 
 #include <sched.h>
 #include <stdatomic.h>
 #include <uv.h>
 
-const struct metric_desc mailbox_metric_descs[] = {
-    METRIC_VEC(COUNTER, struct mailbox_metrics, delivered, "tocsin_mailbox_messages_total",
-               "Messages that a mailbox has delivered to its thread.", "mailbox"),
-    METRIC_VEC(COUNTER, struct mailbox_metrics, refused, "tocsin_mailbox_refused_total",
-               "Messages that a full or closed mailbox has refused.", "mailbox"),
-    METRIC_VEC(GAUGE, struct mailbox_metrics, queued, "tocsin_mailbox_queued",
-               "Messages that waited when a mailbox was last looked into.", "mailbox"),
-};
-const size_t mailbox_metric_descs_count = ARRAY_LEN(mailbox_metric_descs);
+static struct metric_vec *delivered, *refused, *queued;
+METRIC_OF_PROCESS(COUNTER, delivered, "tocsin_mailbox_messages_total", "Messages that a mailbox has delivered to its thread.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(COUNTER, refused, "tocsin_mailbox_refused_total", "Messages that a full or closed mailbox has refused.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(GAUGE, queued, "tocsin_mailbox_queued", "Messages that waited when a mailbox was last looked into.", .vec_labels = "mailbox");
 
 struct mailbox {
     uv_async_t wake; /* first: freed with it */
@@ -36,7 +32,7 @@ struct mailbox {
     struct mail *list; /* taken off the stack, in order */
     void (*deliver)(void *arg, struct mail *m);
     void *arg;
-    struct counter *delivered, *refused; /* may be NULL */
+    struct counter *delivered, *refused;
     struct gauge *queued;
     struct loop *loop;
 };
@@ -63,8 +59,7 @@ static void deliver_one(struct mailbox *mb)
     m->next = NULL;
     size_t before = atomic_fetch_sub_explicit(&mb->count, 1, memory_order_relaxed);
     ASSERT(before > 0);
-    if (mb->delivered)
-        counter_add(mb->delivered, 1);
+    counter_add_shared(mb->delivered, 1);
     mb->deliver(mb->arg, m);
 }
 
@@ -73,8 +68,7 @@ static void on_wake(uv_async_t *h)
     struct mailbox *mb = h->data;
     loop_turn_begin(mb->loop);
     int64_t end = clock_mono_ns() + (int64_t)MAILBOX_SLICE_MS * 1000000;
-    if (mb->queued)
-        gauge_set(mb->queued, (double)mailbox_count(mb));
+    gauge_set(mb->queued, (double)mailbox_count(mb));
     while (take(mb)) {
         deliver_one(mb);
         if (atomic_load_explicit(&mb->closed, memory_order_relaxed))
@@ -86,8 +80,7 @@ static void on_wake(uv_async_t *h)
     }
 }
 
-struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, struct mailbox_metrics *metrics,
-                            void (*deliver)(void *arg, struct mail *m), void *arg)
+struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, void (*deliver)(void *arg, struct mail *m), void *arg)
 {
     ASSERT(capacity > 0);
     struct mailbox *mb = MEM_NEW(struct mailbox);
@@ -98,20 +91,17 @@ struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, s
     mb->deliver = deliver;
     mb->arg = arg;
     mb->loop = l;
-    if (metrics) {
-        struct str label = str_c(name);
-        mb->delivered = metric_vec_counter(metrics->delivered, &label);
-        mb->refused = metric_vec_counter(metrics->refused, &label);
-        mb->queued = metric_vec_gauge(metrics->queued, &label);
-    }
+    struct str label = str_c(name);
+    mb->delivered = metric_vec_counter(delivered, &label);
+    mb->refused = metric_vec_counter(refused, &label);
+    mb->queued = metric_vec_gauge(queued, &label);
     return mb;
 }
 
 static bool refuse(struct mailbox *mb, size_t n)
 {
     atomic_fetch_sub_explicit(&mb->count, n, memory_order_seq_cst);
-    if (mb->refused)
-        counter_add_shared(mb->refused, n);
+    counter_add_shared(mb->refused, n);
     return false;
 }
 

@@ -9,7 +9,6 @@
 #ifndef TOCSIN_IO_MAILBOX_H
 #define TOCSIN_IO_MAILBOX_H
 
-#include "base/metric.h"
 #include "io/loop.h"
 
 #include <stdbool.h>
@@ -29,15 +28,8 @@ struct mail_bundle {
 };
 void mail_bundle_add(struct mail_bundle *b, struct mail *m);
 
-struct mailbox_metrics { /* shared by all mailboxes of the process */
-    struct metric_vec *delivered, *refused, *queued;
-};
-extern const struct metric_desc mailbox_metric_descs[];
-extern const size_t mailbox_metric_descs_count;
-
-/* deliver takes over the message. metrics may be NULL; the name is copied. */
-struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, struct mailbox_metrics *metrics,
-                            void (*deliver)(void *arg, struct mail *m), void *arg);
+/* deliver takes over the message. The name, which is copied, labels the tocsin_mailbox_* metrics. */
+struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity, void (*deliver)(void *arg, struct mail *m), void *arg);
 /* From now on posts are refused; what is queued goes to deliver at once. */
 void mailbox_close(struct mailbox *mb);
 /* After close and when no thread can post any more. NULL is fine. */

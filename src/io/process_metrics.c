@@ -1,6 +1,7 @@
 /* /proc read when metrics are collected: the Go client's process collector. What cannot be read keeps its last value. */
 #include "io/process_metrics.h"
 
+#include "base/metric_of_process.h"
 #include "base/num.h"
 
 #include <dirent.h>
@@ -10,7 +11,14 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-const struct metric_desc process_metric_descs[] = {
+struct process_stats {
+    struct fcounter cpu_seconds;
+    struct gauge open_fds, max_fds, virtual_memory_bytes, virtual_memory_max_bytes, resident_memory_bytes,
+        start_time_seconds;
+    struct fcounter network_receive_bytes, network_transmit_bytes;
+};
+
+static const struct metric_desc descs[] = {
     METRIC(FCOUNTER, struct process_stats, cpu_seconds, "process_cpu_seconds_total",
            "Total user and system CPU time spent in seconds."),
     METRIC(GAUGE, struct process_stats, max_fds, "process_max_fds", "Maximum number of open file descriptors."),
@@ -28,7 +36,6 @@ const struct metric_desc process_metric_descs[] = {
     METRIC(GAUGE, struct process_stats, virtual_memory_max_bytes, "process_virtual_memory_max_bytes",
            "Maximum amount of virtual memory available in bytes."),
 };
-const size_t process_metric_descs_count = ARRAY_LEN(process_metric_descs);
 
 enum { TEXT_MAX = 8192 };
 
@@ -156,7 +163,7 @@ static void read_network(struct process_stats *s)
     }
 }
 
-void process_stats_collect(void *stats, void *arg)
+static void collect(void *stats, void *arg)
 {
     struct process_stats *s = stats;
     (void)arg;
@@ -165,4 +172,11 @@ void process_stats_collect(void *stats, void *arg)
     read_network(s);
     gauge_set(&s->max_fds, limit_of(RLIMIT_NOFILE));
     gauge_set(&s->virtual_memory_max_bytes, limit_of(RLIMIT_AS));
+}
+
+void process_metrics_register(struct metric_registry *r)
+{
+    static struct process_stats stats;
+    metric_registry_add(r, descs, ARRAY_LEN(descs), &stats, collect, NULL);
+    metric_registry_add_process(r);
 }

@@ -6,17 +6,10 @@
 
 #include "base/metric.h"
 
-#include <stddef.h>
+#include <stdint.h>
 
-struct process_stats {
-    struct fcounter cpu_seconds;
-    struct gauge open_fds, max_fds, virtual_memory_bytes, virtual_memory_max_bytes, resident_memory_bytes,
-        start_time_seconds;
-    struct fcounter network_receive_bytes, network_transmit_bytes;
-};
-extern const struct metric_desc process_metric_descs[];
-extern const size_t process_metric_descs_count;
-void process_stats_collect(void *stats, void *arg); /* for metric_registry_add */
+/* Adds these, and those of base/metric_of_process.h. Once in a process. */
+void process_metrics_register(struct metric_registry *r);
 
 /* Both on any thread; 0 if /proc does not say. */
 uint64_t process_own_memory_bytes(void); /* resident, less the pages of files, which the kernel can take back */

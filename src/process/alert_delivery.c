@@ -245,8 +245,8 @@ struct alert_delivery *alert_delivery_start(const struct process *p, struct disc
     lock_init(&d->lock);
     arena_init(&d->places_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };
-    d->loop = loop_new("forward", p->loop_metrics);
-    d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, p->mailbox_metrics, deliver, d);
+    d->loop = loop_new_timed("forward");
+    d->inbox = mailbox_new(d->loop, "forward", INBOX_MAX, deliver, d);
     d->io = forward_io_new(&(struct forward_io_options){
         .loop = d->loop, .fs = p->fs, .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
         .queue_capacity = o->alertmanager_queue_capacity > 0 ? (size_t)o->alertmanager_queue_capacity : 1,

@@ -239,7 +239,7 @@ bool api_rules_start(const struct process *p, unsigned features, struct api_rule
     r->features = features;
     lock_init(&r->lock);
     lock_init(&r->inbox_lock);
-    r->loop = loop_new("ruler", p->loop_metrics);
+    r->loop = loop_new_timed("ruler");
     r->timer = (struct loop_timer){ .fire = summarize, .arg = r };
     r->heard_call = (struct loop_call){ .run = merge_heard, .arg = r };
     return load(r, err);

@@ -110,7 +110,6 @@ bool mesh_open(struct mesh *m, const struct process *p, struct gossip_io_options
     io->stats = &m->stats;
     io->peer_stats = &m->peer_stats;
     io->io_stats = &m->io_stats;
-    io->mailbox_metrics = p->mailbox_metrics;
     m->io = gossip_io_open(io, err);
     if (!m->io)
         return false;

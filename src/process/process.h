@@ -24,8 +24,6 @@ struct process {
     struct reload *reload;
     const struct web_access *web; /* who may talk to the server; a ruler has none */
     struct metric_registry *registry;
-    struct loop_metrics *loop_metrics;
-    struct mailbox_metrics *mailbox_metrics;
 
     struct { /* the alert half, for the other one; zeroed if it does not run */
         void (*ask)(void *arg, struct api_ask *q);

@@ -123,7 +123,7 @@ bool remote_sending_start(const struct process *p, struct tsdb *db, struct remot
     r->db = db;
     buf_printf(&r->dir, "%.*s/remote_write", STR_ARG(p->options->tsdb_path));
     lock_init(&r->lock);
-    r->loop = loop_new("remote", p->loop_metrics);
+    r->loop = loop_new_timed("remote");
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     const struct remote_sender_options sender = {
         .loop = r->loop, .fs = p->fs, .dir = buf_view(&r->dir), .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),

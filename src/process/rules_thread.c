@@ -376,7 +376,7 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     arena_init(&r->arena, ARENA_NO_LIMIT);
     lock_init(&r->lock);
     r->path_prefix = http_url_parse(&r->arena, p->external_url, &url, &ignored) ? url.path : STR_EMPTY;
-    r->loop = loop_new("rules", p->loop_metrics);
+    r->loop = loop_new_timed("rules");
     atomic_init(&r->slots, p->options->rules_max_concurrent_evals < HELPERS_MAX
                                ? (int)p->options->rules_max_concurrent_evals : HELPERS_MAX);
     r->timer = (struct loop_timer){ .fire = advance, .arg = r };

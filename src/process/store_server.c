@@ -125,7 +125,7 @@ struct store_server *store_server_start(const struct store_server_options *o, st
     const struct queries_options q = { .concurrency = o->concurrency, .thread_name = "store" };
     bool ok = load_tls(s, err) && queries_start(&q, &s->queries, err);
     const struct grpc_server_options g = { .address = o->address, .handle = handle, .arg = s, .reflect = store_reflect,
-                                           .tls = s->tls ? tls : NULL, .loop_metrics = o->loop_metrics };
+                                           .tls = s->tls ? tls : NULL };
     if (ok && (s->grpc = grpc_server_start(&g, err)) != NULL) {
         struct buf at = { 0 };
         addr_write(&at, grpc_server_address(s->grpc));

@@ -16,7 +16,6 @@ struct store_server_options {
     struct store_source source;
     size_t concurrency;                       /* threads that answer */
     size_t memory_max;                        /* of one answer's labels */
-    struct loop_metrics *loop_metrics;
 };
 MUST_CHECK bool store_server_check(const struct store_server_options *o, struct err *err); /* its certificates can be used */
 struct store_server;

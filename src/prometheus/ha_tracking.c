@@ -195,7 +195,7 @@ bool ha_tracking_start(const struct process *p, struct ha_tracking **out, struct
     buf_printf(&h->path, "%.*s/ha_tracker", STR_ARG(f->tsdb_path));
     lock_init(&h->lock);
     h->tracker = ha_tracker_new(&config);
-    h->loop = loop_new("ha-tracker", p->loop_metrics);
+    h->loop = loop_new_timed("ha-tracker");
     metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &h->counts, NULL, NULL);
     load(h);
     h->save = (struct loop_timer){ .fire = save, .arg = h };

@@ -474,7 +474,7 @@ struct prometheus_half *prometheus_half_start(const struct prometheus_half_optio
     p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
     describe_server(p);
-    p->loop = loop_new("tsdb", p->process->loop_metrics);
+    p->loop = loop_new_timed("tsdb");
     p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
     if (start(p, err))
         return p;

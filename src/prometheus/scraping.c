@@ -197,9 +197,9 @@ bool scraping_start(const struct process *p, struct storage *storage, struct dis
     s->fs = p->fs;
     lock_init(&s->logs_lock);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &s->stats);
-    s->loop = loop_new("targets", p->loop_metrics);
+    s->loop = loop_new_timed("targets");
     const struct scraper_options scraper = {
-        .storage = storage, .stats = &s->stats, .loop_metrics = p->loop_metrics, .mailbox_metrics = p->mailbox_metrics,
+        .storage = storage, .stats = &s->stats,
         .user_agent = USER_AGENT, .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .tolerance_ms = o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1, .seed = p->seed,
         .offset_seed = str_hash(p->hostname, 0), .failed = scrape_failed, .arg = s,

@@ -144,7 +144,7 @@ bool shipping_start(struct shipping *s, struct err *err)
 {
     if (!s->shipper)
         return true;
-    s->loop = loop_new("ship", NULL);
+    s->loop = loop_new("ship");
     s->next = (struct loop_timer){ .fire = round_of_uploads, .arg = s };
     loop_timer_in(s->loop, &s->next, 0);
     return loop_thread_start(&s->thread, "ship", s->loop, err);

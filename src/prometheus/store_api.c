@@ -72,7 +72,6 @@ bool store_api_start(struct store_api *s, struct err *err)
     if (server.address.n == 0)
         return true;
     server.source = (struct store_source){ .open = open_parts, .info = tell, .ask = ask, .arg = s, .is_leaf = true };
-    server.loop_metrics = s->process->loop_metrics;
     s->server = store_server_start(&server, err);
     return s->server || err_wrap(err, "--grpc-address");
 }

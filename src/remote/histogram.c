@@ -128,7 +128,6 @@ static bool collect_lists(struct arena *a, struct str message, struct lists *l, 
     return read_lists(message, l) || damaged(err);
 }
 
-
 static void take_number(const struct pb_field *f, struct histogram_message *m)
 {
     struct int_histogram *h = &m->h;

@@ -875,8 +875,8 @@ static void end_loop(void *arg)
 static bool shard_start(struct scraper *sc, struct shard *sh, struct err *err)
 {
     sh->scraper = sc;
-    sh->loop = loop_new("scrape", sc->o.loop_metrics);
-    sh->mailbox = mailbox_new(sh->loop, "scrape", MAIL_MAX, sc->o.mailbox_metrics, deliver, sh);
+    sh->loop = loop_new_timed("scrape");
+    sh->mailbox = mailbox_new(sh->loop, "scrape", MAIL_MAX, deliver, sh);
     sh->tidy = (struct loop_timer){ .fire = tidy, .arg = sh };
     sh->end = (struct loop_call){ .run = end_loop, .arg = sh };
     arena_init(&sh->memory, ARENA_NO_LIMIT);

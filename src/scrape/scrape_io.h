@@ -19,8 +19,6 @@ struct scraper;
 struct scraper_options {
     struct storage *storage;
     struct scrape_stats *stats;
-    struct loop_metrics *loop_metrics;
-    struct mailbox_metrics *mailbox_metrics;
     unsigned threads;         /* 0: one for each core, four at most */
     struct str user_agent;
     int64_t tolerance_ms;     /* --scrape.timestamp-tolerance; < 0: times are not aligned */

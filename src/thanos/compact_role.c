@@ -217,7 +217,7 @@ static bool start(struct compact_role *r, struct err *err)
 
 static int run(const struct command_line *cl)
 {
-    struct compact_role r = { .o = cl->values, .loop = loop_new("compact", NULL), .next = { .fire = run_round, .arg = &r } };
+    struct compact_role r = { .o = cl->values, .loop = loop_new("compact"), .next = { .fire = run_round, .arg = &r } };
     role_process_init(&r.process, cl);
     const bool started = start(&r, &r.err);
     if (started) {

@@ -10,6 +10,7 @@
 #include "io/clock_io.h"
 #include "io/env.h"
 #include "io/fs_posix.h"
+#include "io/process_metrics.h"
 #include "io/service.h"
 #include "model/duration.h"
 #include "objstore/objstore_config.h"
@@ -49,10 +50,10 @@ static void on_signal(void *arg, int signo)
 void role_process_init(struct role_process *p, const struct command_line *cl)
 {
     *p = (struct role_process){ .options = cl->values, .arena = cl->arena };
-    p->loop = loop_new("main", NULL);
+    p->loop = loop_new("main");
     p->registry = metric_registry_new();
     p->end = (struct loop_call){ .run = stop_loop, .arg = p };
-    metric_registry_add(p->registry, process_metric_descs, process_metric_descs_count, &p->stats, process_stats_collect, NULL);
+    process_metrics_register(p->registry);
 }
 
 /* ---- HTTP ---- */

@@ -17,7 +17,6 @@
 #include "ctl/flag.h"
 #include "io/http_server.h"
 #include "io/loop.h"
-#include "io/process_metrics.h"
 #include "io/signals.h"
 #include "process/api_queries.h"
 #include "process/reload.h"
@@ -81,7 +80,6 @@ struct role_process {
     struct metric_registry *registry; /* register before role_process_open() or from its thread */
     struct http_server *server;
     struct web_access *access;
-    struct process_stats stats;
     struct loop_call end;
     const struct role_options *options;
     struct arena *arena;   /* the command line's, which lives as long as the process */

@@ -126,7 +126,7 @@ static bool open_store(struct store_role *r, struct err *err)
 
 static int run(const struct command_line *cl)
 {
-    struct store_role r = { .o = cl->values, .loop = loop_new("sync", NULL), .next = { .fire = run_round, .arg = &r } };
+    struct store_role r = { .o = cl->values, .loop = loop_new("sync"), .next = { .fire = run_round, .arg = &r } };
     struct err err = { 0 };
     role_process_init(&r.process, cl);
     loop_timer_in(r.loop, &r.next, 0);

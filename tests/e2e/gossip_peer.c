@@ -210,7 +210,7 @@ int main(int argc, char **argv)
         else
             return 2;
     }
-    loop = loop_new("mesh", NULL);
+    loop = loop_new("mesh");
     struct fs *fs = fs_posix();
     if (key_file) {
         struct buf text = { 0 };

@@ -114,6 +114,7 @@ def thousands_of_connects_silence_nobody():
         for c in held:
             c.close()
         wait_for("healthy after them", lambda: call(server.port, "GET", "/-/healthy", timeout=3)[0] == 200, 5)
+    wait_for("they are counted", lambda: b"\ntocsin_http_server_connections_displaced_total " in call(server.port, "GET", "/metrics")[2], 5)
     assert server.stop() == 0
 
 

@@ -11,7 +11,6 @@
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
-
 /* ---- Configuration; (t): a template ---- */
 
 struct jira_field_config {

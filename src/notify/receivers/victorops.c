@@ -3,7 +3,6 @@
 #include "notify/receivers_config.h"
 #include "notify/send.h"
 
-
 /* ---- Configuration; (t): a template ---- */
 
 struct victorops_config {

@@ -46,7 +46,7 @@ static void count_down(void *owner)
 
 static void begin(struct fixture *f)
 {
-    *f = (struct fixture){ .loop = loop_new("test", NULL), .files = memfs_new() };
+    *f = (struct fixture){ .loop = loop_new("test"), .files = memfs_new() };
     arena_init(&f->arena, ARENA_NO_LIMIT);
     struct discovery_options o = { .loop = f->loop, .fs = memfs_fs(f->files), .purpose = "scrape", .updated = updated, .arg = f };
     f->d = discovery_new(&o);

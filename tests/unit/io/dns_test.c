@@ -38,7 +38,7 @@ static void wait_done(struct loop *l, struct answer *a)
 static void literals_and_names_are_answered_later_with_their_port(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("dns", NULL);
+    struct loop *l = loop_new("dns");
     struct dns *d = dns_new(l);
     struct answer a = { 0 }, b = { 0 };
     dns_resolve(d, STR("::ffff:1.2.3.4"), 7, MONO_NEVER, on_done, &a);
@@ -59,7 +59,7 @@ static void literals_and_names_are_answered_later_with_their_port(void **state)
 static void unknown_names_fail_in_gos_words(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("dns", NULL);
+    struct loop *l = loop_new("dns");
     struct dns *d = dns_new(l);
     struct answer a = { 0 }, b = { 0 };
     dns_resolve(d, STR("nope.invalid"), 7, MONO_NEVER, on_done, &a);
@@ -76,7 +76,7 @@ static void unknown_names_fail_in_gos_words(void **state)
 static void a_cancelled_look_up_is_not_answered_and_its_resolver_may_go(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("dns", NULL);
+    struct loop *l = loop_new("dns");
     struct dns *d = dns_new(l);
     struct answer a[5] = { { 0 } };
     for (size_t i = 0; i < 5; i++) {
@@ -96,7 +96,7 @@ static void a_cancelled_look_up_is_not_answered_and_its_resolver_may_go(void **s
 static void a_look_up_ends_with_its_deadline(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("dns", NULL);
+    struct loop *l = loop_new("dns");
     struct dns *d = dns_new(l);
     struct answer a = { 0 };
     dns_resolve(d, STR("localhost"), 1, mono_add(clock_mono(), -1), on_done, &a);
@@ -111,7 +111,7 @@ static void too_many_waiting_look_ups_are_refused(void **state)
     (void)state;
     enum { MANY = DNS_WAITING_MAX + DNS_RUNNING_MAX + 1 };
     static struct answer a[MANY];
-    struct loop *l = loop_new("dns", NULL);
+    struct loop *l = loop_new("dns");
     struct dns *d = dns_new(l);
     memset(a, 0, sizeof a);
     for (size_t i = 0; i < MANY; i++)

@@ -167,7 +167,7 @@ static void client_start(struct fixture *f, unsigned connections_max)
 {
     const struct http_client_options o = { .connections_max = connections_max, .user_agent = STR("Test/1") };
     memset(f, 0, sizeof *f);
-    f->loop = loop_new("client", NULL);
+    f->loop = loop_new("client");
     f->client = http_client_new(f->loop, &o);
 }
 

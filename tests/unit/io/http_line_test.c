@@ -72,7 +72,7 @@ static void start(struct fixture *f)
     static const struct addr loopback = { .ip = { { 127, 0, 0, 1 }, 4 } };
     static const struct http_line_events events = { on_piece, on_done };
     memset(f, 0, sizeof *f);
-    f->loop = loop_new("line", NULL);
+    f->loop = loop_new("line");
     f->listener = tcp_listen(f->loop, &loopback, &(struct tcp_listener_options){ .accepted = on_accepted, .arg = f }, &f->why);
     assert_non_null(f->listener);
     f->line = http_line_new(f->loop, tcp_listener_address(f->listener), &events, f);

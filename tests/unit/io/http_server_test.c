@@ -6,6 +6,7 @@
 
 #include "io/http_server.h"
 #include "io/thread.h"
+#include "lib/metrics_seen.h"
 #include "unit/io/net_fixture.h"
 
 #include <poll.h>
@@ -17,6 +18,9 @@
 #include <time.h>
 
 /* A server whose handler keeps, answers or streams, by path. */
+#define TIMEOUTS "tocsin_http_server_timeouts_total"
+#define CUT      "tocsin_http_server_connections_cut_total"
+
 struct fixture {
     struct http_server *server;
     pthread_mutex_t m;
@@ -25,6 +29,7 @@ struct fixture {
     atomic_uint pulls, pull_ends, handled;
     char target[256], path[256], query[256], body[256], peer[64];
     size_t body_bytes;
+    int timeouts_before, cut_before;
 };
 
 static bool endless(void *arg, struct buf *out, bool *done)
@@ -116,7 +121,7 @@ static void start_with(struct fixture *f, struct http_server_config config)
 {
     struct http_listener listener = { .address = STR("127.0.0.1:0"), .fd = -1 };
     struct err err;
-    memset(f, 0, sizeof *f);
+    *f = (struct fixture){ .timeouts_before = (int)metric_seen(TIMEOUTS, NULL), .cut_before = (int)metric_seen(CUT, NULL) };
     pthread_mutex_init(&f->m, NULL);
     pthread_cond_init(&f->changed, NULL);
     config.handle = handle;
@@ -274,7 +279,7 @@ static void an_exchange_that_takes_too_long_is_answered_503_and_its_owner_may_fi
     buf_reset(&b);
     send_text(fd, "GET /a HTTP/1.1\r\nHost: h\r\n\r\n"); /* the connection goes on */
     assert_true(read_until(fd, &b, "hello\n"));
-    assert_int_equal(counter_get(&http_server_stats(f.server)->timeouts), 1);
+    assert_int_equal((int)metric_seen(TIMEOUTS, NULL) - f.timeouts_before, 1);
     buf_deinit(&b);
     close(fd);
     stop(&f);
@@ -482,7 +487,7 @@ static void slow_and_idle_clients_are_cut_off(void **state)
     read_all(idle, &b);
     read_all(body, &b);
     assert_int_equal(b.n, 0);
-    assert_int_equal(counter_get(&http_server_stats(f.server)->cut), 4);
+    assert_int_equal((int)metric_seen(CUT, NULL) - f.cut_before, 4);
     buf_deinit(&b);
     close(silent);
     close(half);
@@ -508,7 +513,7 @@ static void a_body_that_moves_is_read_and_one_that_stalls_is_cut_off(void **stat
     buf_reset(&b);
     read_all(stalled, &b);
     assert_int_equal(b.n, 0);
-    assert_int_equal(counter_get(&http_server_stats(f.server)->cut), 1);
+    assert_int_equal((int)metric_seen(CUT, NULL) - f.cut_before, 1);
     buf_deinit(&b);
     close(moving);
     close(stalled);

@@ -7,6 +7,7 @@
 #include "io/clock_io.h"
 #include "io/loop.h"
 #include "io/thread.h"
+#include "lib/metrics_seen.h"
 
 #include <stdatomic.h>
 #include <string.h>
@@ -44,7 +45,7 @@ static void fire(void *arg)
 static void timers_fire_by_deadline_then_by_order_of_arming(void **state)
 {
     (void)state;
-    struct trace t = { .loop = loop_new("test", NULL) };
+    struct trace t = { .loop = loop_new("test") };
     struct step s[5];
     memset(s, 0, sizeof s);
     mono_ms now = clock_mono();
@@ -79,7 +80,7 @@ static void note_time(void *arg)
 static void a_timer_does_not_wait_for_the_rest_of_a_millisecond(void **state)
 {
     (void)state;
-    struct lateness l = { .loop = loop_new("test", NULL) };
+    struct lateness l = { .loop = loop_new("test") };
     struct loop_timer timer = { .fire = note_time, .arg = &l };
     int64_t best_ns = INT64_MAX;
     for (int i = 0; i < 50; i++) {
@@ -109,7 +110,7 @@ static void tick(void *arg)
 static void periodic_timers_fire_until_stopped(void **state)
 {
     (void)state;
-    struct trace t = { .loop = loop_new("test", NULL), .left = 3 };
+    struct trace t = { .loop = loop_new("test"), .left = 3 };
     t.timer = (struct loop_timer){ .fire = tick, .arg = &t };
     loop_timer_every(t.loop, &t.timer, 1);
     loop_run(t.loop);
@@ -128,7 +129,7 @@ static void rearm_for_now(void *arg)
 static void a_timer_that_rearms_for_now_lets_others_have_their_turn(void **state)
 {
     (void)state;
-    struct trace t = { .loop = loop_new("test", NULL), .left = 2 };
+    struct trace t = { .loop = loop_new("test"), .left = 2 };
     struct step other = { .trace = &t, .name = 'o', .timer = { .fire = fire, .arg = &other } };
     t.timer = (struct loop_timer){ .fire = rearm_for_now, .arg = &t };
     loop_timer_in(t.loop, &t.timer, 0);
@@ -149,7 +150,7 @@ static void post_many(void *arg)
 static void posted_calls_run_on_the_loop_in_order(void **state)
 {
     (void)state;
-    struct trace t = { .loop = loop_new("test", NULL) };
+    struct trace t = { .loop = loop_new("test") };
     struct step s[3];
     memset(s, 0, sizeof s);
     for (size_t i = 0; i < 3; i++)
@@ -174,7 +175,7 @@ static void defer_other(void *arg)
 static void deferred_calls_run_after_the_callback_in_the_same_turn(void **state)
 {
     (void)state;
-    struct trace t = { .loop = loop_new("test", NULL) };
+    struct trace t = { .loop = loop_new("test") };
     struct step s = { .trace = &t, .name = 'd', .call = { .run = fire, .arg = &s } };
     s.timer = (struct loop_timer){ .fire = defer_other, .arg = &s };
     loop_timer_in(t.loop, &s.timer, 0);
@@ -194,7 +195,7 @@ static void end_and_defer(void *arg)
 static void the_end_of_a_turn_comes_after_all_of_its_callbacks_and_once(void **state)
 {
     (void)state;
-    struct trace t = { .loop = loop_new("test", NULL) };
+    struct trace t = { .loop = loop_new("test") };
     struct step s[3];
     memset(s, 0, sizeof s);
     for (size_t i = 0; i < 3; i++)
@@ -228,7 +229,7 @@ static void readable(void *arg, unsigned events)
 static void a_descriptor_tells_when_it_is_readable_and_may_be_freed_from_its_callback(void **state)
 {
     (void)state;
-    struct pipe_watch w = { .loop = loop_new("test", NULL) };
+    struct pipe_watch w = { .loop = loop_new("test") };
     assert_int_equal(pipe(w.fds), 0);
     w.poll = loop_poll_new(w.loop, w.fds[0], readable, &w);
     loop_poll_set(w.poll, LOOP_READ);
@@ -245,20 +246,13 @@ static void a_descriptor_tells_when_it_is_readable_and_may_be_freed_from_its_cal
 static void the_lag_of_a_slow_callback_is_observed(void **state)
 {
     (void)state;
-    struct loop_metrics m;
-    metric_stats_init(loop_metric_descs, loop_metric_descs_count, &m);
-    struct trace t = { .loop = loop_new("slow", &m) };
+    struct trace t = { .loop = loop_new_timed("slow") };
     struct step s = { .trace = &t, .name = 'z', .timer = { .fire = fire, .arg = &s } };
     loop_timer_in(t.loop, &s.timer, 0);
     loop_run(t.loop);
-    struct str label = STR("slow");
-    struct histogram *h = metric_vec_histogram(m.lag, &label);
-    uint64_t n = 0;
-    for (size_t i = 0; i <= h->bounds_count; i++)
-        n += atomic_load(&h->buckets[i]);
-    assert_true(n >= 1);
+    assert_true(metric_seen("tocsin_loop_lag_seconds", "slow") >= 1);
+    assert_true(isnan(metric_seen("tocsin_loop_lag_seconds", "test"))); /* which is not timed */
     loop_free(t.loop);
-    metric_stats_deinit(loop_metric_descs, loop_metric_descs_count, &m);
 }
 
 int main(void)

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "io/mailbox.h"
 #include "io/thread.h"
+#include "lib/metrics_seen.h"
 
 #include <stdatomic.h>
 #include <string.h>
@@ -58,8 +59,8 @@ static void send_all(void *arg)
 
 static void init(struct reader *r, size_t capacity)
 {
-    *r = (struct reader){ .loop = loop_new("reader", NULL), .in_order = true };
-    r->mb = mailbox_new(r->loop, "test", capacity, NULL, deliver, r);
+    *r = (struct reader){ .loop = loop_new("reader"), .in_order = true };
+    r->mb = mailbox_new(r->loop, "test", capacity, deliver, r);
 }
 
 static void deinit(struct reader *r)
@@ -101,24 +102,20 @@ static struct letter *letter(unsigned number)
 static void a_full_mailbox_refuses_and_counts_but_takes_answers(void **state)
 {
     (void)state;
-    struct mailbox_metrics m;
-    metric_stats_init(mailbox_metric_descs, mailbox_metric_descs_count, &m);
-    struct reader r = { .loop = loop_new("reader", NULL), .in_order = true };
-    r.mb = mailbox_new(r.loop, "box", 2, &m, deliver, &r);
+    struct reader r = { .loop = loop_new("reader"), .in_order = true };
+    r.mb = mailbox_new(r.loop, "box", 2, deliver, &r);
     struct letter *l[4] = { letter(0), letter(1), letter(9), letter(2) };
     assert_true(mailbox_post(r.mb, &l[0]->mail));
     assert_true(mailbox_post(r.mb, &l[1]->mail));
     assert_false(mailbox_post(r.mb, &l[2]->mail));
     assert_true(mailbox_post_answer(r.mb, &l[3]->mail));
     mem_free(l[2]); /* still ours */
-    struct str label = STR("box");
-    assert_int_equal(counter_get(metric_vec_counter(m.refused, &label)), 1);
+    assert_int_equal((int)metric_seen("tocsin_mailbox_refused_total", "box"), 1);
     loop_turn(r.loop, 1000);
     assert_int_equal(r.got, 3);
     assert_true(r.in_order);
-    assert_int_equal(counter_get(metric_vec_counter(m.delivered, &label)), 3);
+    assert_int_equal((int)metric_seen("tocsin_mailbox_messages_total", "box"), 3);
     deinit(&r);
-    metric_stats_deinit(mailbox_metric_descs, mailbox_metric_descs_count, &m);
 }
 
 static void closing_delivers_what_waits_and_refuses_the_rest(void **state)
@@ -186,8 +183,8 @@ static void a_long_queue_is_read_in_slices_between_which_timers_fire(void **stat
 {
     (void)state;
     enum { LETTERS = 4000 };
-    struct slow s = { .loop = loop_new("slow", NULL) };
-    struct mailbox *mb = mailbox_new(s.loop, "slow", LETTERS, NULL, deliver_slowly, &s);
+    struct slow s = { .loop = loop_new("slow") };
+    struct mailbox *mb = mailbox_new(s.loop, "slow", LETTERS, deliver_slowly, &s);
     for (unsigned i = 0; i < LETTERS; i++)
         assert_true(mailbox_post(mb, &letter(i)->mail));
     s.timer = (struct loop_timer){ .fire = between, .arg = &s };

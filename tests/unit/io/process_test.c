@@ -10,6 +10,7 @@
 #include "io/process_metrics.h"
 #include "io/service.h"
 #include "io/signals.h"
+#include "lib/metrics_seen.h"
 #include "unit/io/net_fixture.h"
 
 #include <fcntl.h>
@@ -20,20 +21,20 @@
 static void the_process_knows_its_figures(void **state)
 {
     (void)state;
-    struct process_stats s = { 0 };
-    process_stats_collect(&s, NULL);
+    struct metric_registry *r = metric_registry_new();
+    process_metrics_register(r);
     double now = (double)clock_wall().s;
-    assert_true(gauge_get(&s.resident_memory_bytes) > 100000);
-    assert_true(gauge_get(&s.virtual_memory_bytes) >= gauge_get(&s.resident_memory_bytes));
-    assert_true(gauge_get(&s.virtual_memory_max_bytes) > 0);
-    assert_true(gauge_get(&s.max_fds) >= 3);
-    assert_true(gauge_get(&s.start_time_seconds) <= now + 2 && gauge_get(&s.start_time_seconds) > now - 3600);
-    double before = gauge_get(&s.open_fds), cpu = fcounter_get(&s.cpu_seconds);
+    assert_true(metric_seen_in(r, "process_resident_memory_bytes", NULL) > 100000);
+    assert_true(metric_seen_in(r, "process_virtual_memory_bytes", NULL) >= metric_seen_in(r, "process_resident_memory_bytes", NULL));
+    assert_true(metric_seen_in(r, "process_virtual_memory_max_bytes", NULL) > 0);
+    assert_true(metric_seen_in(r, "process_max_fds", NULL) >= 3);
+    assert_true(metric_seen_in(r, "process_start_time_seconds", NULL) <= now + 2 && metric_seen_in(r, "process_start_time_seconds", NULL) > now - 3600);
+    double before = metric_seen_in(r, "process_open_fds", NULL), cpu = metric_seen_in(r, "process_cpu_seconds_total", NULL);
     int fd = open("/dev/null", O_RDONLY);
-    process_stats_collect(&s, NULL);
-    assert_true(gauge_get(&s.open_fds) == before + 1);
-    assert_true(fcounter_get(&s.cpu_seconds) >= cpu);
+    assert_true(metric_seen_in(r, "process_open_fds", NULL) == before + 1);
+    assert_true(metric_seen_in(r, "process_cpu_seconds_total", NULL) >= cpu);
     close(fd);
+    metric_registry_free(r);
 }
 
 struct caught {
@@ -51,7 +52,7 @@ static void on_signal(void *arg, int signo)
 static void signals_arrive_as_events(void **state)
 {
     (void)state;
-    struct caught c = { .loop = loop_new("main", NULL) };
+    struct caught c = { .loop = loop_new("main") };
     struct err err;
     service_begin();
     signals_block();

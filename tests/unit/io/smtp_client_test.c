@@ -168,7 +168,7 @@ static void on_done(void *arg, const struct smtp_result *r)
 static void deliver(struct delivery *d, uint16_t port, int64_t timeout_ms)
 {
     static const struct str to[] = { STR_INIT("b@y") };
-    struct loop *l = loop_new("send", NULL);
+    struct loop *l = loop_new("send");
     struct dns *dns = dns_new(l);
     struct smtp_client *c = smtp_client_new(l, dns);
     snprintf(d->port, sizeof d->port, "%u", (unsigned)port);

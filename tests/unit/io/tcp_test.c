@@ -99,7 +99,7 @@ static void connect_fixture(struct fixture *f, mono_ms deadline, const char *nam
 static void start(struct fixture *f)
 {
     memset(f, 0, sizeof *f);
-    f->loop = loop_new("tcp", NULL);
+    f->loop = loop_new("tcp");
     listen_fixture(f);
 }
 
@@ -225,7 +225,7 @@ static void a_listener_stops_accepting_at_its_limit_and_goes_on_when_one_leaves(
     (void)state;
     struct fixture f;
     memset(&f, 0, sizeof f);
-    f.loop = loop_new("tcp", NULL);
+    f.loop = loop_new("tcp");
     struct tcp_listener_options lo = { .accepted = on_accepted, .arg = &f, .connections_max = 1 };
     struct err err;
     f.listener = tcp_listen(f.loop, &loopback, &lo, &err);
@@ -271,7 +271,7 @@ static void tls_start(struct fixture *f, const struct tls_server_spec *spec, con
 {
     struct err err;
     memset(f, 0, sizeof *f);
-    f->loop = loop_new("tls", NULL);
+    f->loop = loop_new("tls");
     f->tls_server = tls_server_load(spec, fs_posix(), &err);
     if (!f->tls_server)
         fail_msg("%s", err.text);

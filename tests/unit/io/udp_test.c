@@ -50,7 +50,7 @@ static void wait_packets(struct loop *l, struct side *s, unsigned n)
 static void packets_arrive_whole_and_from_the_bound_address(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("udp", NULL);
+    struct loop *l = loop_new("udp");
     struct side a, b;
     struct err err;
     open_side(l, &a, &loopback);
@@ -82,7 +82,7 @@ static void packets_arrive_whole_and_from_the_bound_address(void **state)
 static void a_socket_may_be_closed_from_its_callback(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("udp", NULL);
+    struct loop *l = loop_new("udp");
     struct side a, b;
     struct err err;
     open_side(l, &a, &loopback);
@@ -103,7 +103,7 @@ static void a_dual_stack_socket_speaks_ipv4_by_its_short_addresses(void **state)
 {
     (void)state;
     const struct addr any = { .ip = { .n = 16 } };
-    struct loop *l = loop_new("udp", NULL);
+    struct loop *l = loop_new("udp");
     struct side a, b;
     struct err err;
     struct udp *probe = udp_open(l, &any, 0, on_packet, &a, &err);
@@ -131,7 +131,7 @@ static void a_dual_stack_socket_speaks_ipv4_by_its_short_addresses(void **state)
 static void a_taken_port_is_an_error(void **state)
 {
     (void)state;
-    struct loop *l = loop_new("udp", NULL);
+    struct loop *l = loop_new("udp");
     struct side a;
     struct err err;
     open_side(l, &a, &loopback);

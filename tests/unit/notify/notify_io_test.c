@@ -63,7 +63,7 @@ static void begin(struct world *w, enum receiver_kind kind, const char *before, 
     w->receivers.free = nothing_to_free;
     atomic_init(&w->receivers.refs, 1);
     w->integration = (struct notify_integration){ .row = receiver_rows[kind], .config = w->d.at.config, .name = receiver_rows[kind]->name };
-    w->loop = loop_new("send", NULL);
+    w->loop = loop_new("send");
     const struct notify_io_options o = { .user_agent = STR("Alertmanager/0"), .env = env_of, .result = on_result, .arg = w };
     w->io = notify_io_new(w->loop, &o);
 }

@@ -97,7 +97,7 @@ static void start(struct world *w)
 {
     struct err err = { 0 };
     struct config *c = NULL;
-    *w = (struct world){ .loop = loop_new("main", NULL), .refuses = PARTS, .version = 1 };
+    *w = (struct world){ .loop = loop_new("main"), .refuses = PARTS, .version = 1 };
     const struct reload_options options = { .loop = w->loop, .load = load, .arg = w, .path = STR("x.yml") };
     w->reload = reload_new(&options);
     for (size_t i = 0; i < PARTS; i++) {
