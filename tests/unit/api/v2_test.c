@@ -9,6 +9,7 @@
 #include "lib/given_rules.h"
 #include "lib/spy_store.h"
 #include "lib/visit.h"
+#include "long_steps.h"
 
 #define EPOCH_MS ((int64_t)ALERT_WORLD_EPOCH * 1000)
 
@@ -115,7 +116,6 @@ static bool answer(struct api_ask *q)
         q->nodes_count = w.nodes_count;
         break;
     case API_HISTORY:
-        assert_true(q->takes_long);
         q->history = history_view(w.history);
         for (size_t i = 0; i < q->ways_count; i++)
             look_up(q->ways[i]);
@@ -129,7 +129,9 @@ static bool answer(struct api_ask *q)
 
 static void ask(void *arg, struct api_ask *q)
 {
+    const struct api_call *c = q->user;
     (void)arg;
+    assert_int_equal(q->takes_long, str_starts(c->req->path, STR("/tocsin/")) && q->what != API_NODES);
     q->ok = w.fails_in && --w.fails_in == 0 ? err_set(&q->err, w.failure, "the backend fails") : answer(q);
     q->done(q);
 }
@@ -235,7 +237,7 @@ static void fail_question(void)
 }
 
 /* event KIND AT [LABELS] [--to=RECEIVER] [--group=] [--list=<A>,<B>!] [--count=] [--cut=] [--text=] [--node=] [--took=] [--times=N]
- * An exclamation mark says that it was sent as resolved. */
+ * An exclamation mark says that it was sent as resolved. --numbered: each time it goes to RECEIVER[i]. */
 static void event(void)
 {
     static const char *const kinds[HISTORY_KINDS] = { "firing",   "resolved",     "sent",   "refused",
@@ -262,8 +264,11 @@ static void event(void)
     e.list = buf_view(&list);
     if (e.receiver.n && !e.group.n)
         e.group = STR("{}:{alertname=\"Down\"}");
-    for (int64_t i = 0; i < scenario_number("times", 1); i++)
+    for (int64_t i = 0; i < scenario_number("times", 1); i++) {
+        if (scenario_has("numbered"))
+            e.receiver = arena_printf(scenario_arena(), "%s[%lld]", scenario_option("to").p, (long long)i);
         history_add(w.history, &e);
+    }
     buf_deinit(&list);
 }
 
@@ -334,7 +339,7 @@ static void counters(void)
     metric_registry_free(r);
 }
 
-/* GET PATH [--user=]; the machine's own clock is wrong. */
+/* GET PATH [--user=] [--pieces]; the machine's own clock is wrong. */
 static void request(void)
 {
     struct visit v;
@@ -344,6 +349,8 @@ static void request(void)
     c.user = scenario_option("user");
     c.agreed = alert_world_at(&w.world, w.ahead_ms);
     api_v2_handle(&c, v.req.path);
+    assert_null(c.config);
+    say_pieces(&v.res);
     visit_end(&v);
 }
 
@@ -389,7 +396,8 @@ int main(void)
         { "cluster", cluster },     { "set", set },
         { "rules", rules },         { "evaluate", evaluate },
         { "counters", counters },   { "series", spy_store_series },
-        { "store", spy_store_set }, { 0 },
+        { "store", spy_store_set }, { "repeat", repeat },
+        { 0 },
     };
     static const char *const paths[] = {
         "tests/unit/api/v2.scn",           "tests/unit/api/v2_alerts.scn",
