@@ -1,6 +1,7 @@
 /* /api/v1 over a store in memory, real rules and real scrape pools. It is 1000.5 s after 1970. */
 #include "lib/scenario.h"
 
+#include "../long_steps.h"
 #include "api/v1.h"
 #include "base/mem.h"
 #include "lib/given_config.h"
@@ -285,7 +286,7 @@ static void measure(void)
     }
 }
 
-/* GET PATH [--job] [--timed-out] [--cancelled] [--shed] */
+/* GET PATH [--job] [--timed-out] [--cancelled] [--shed] [--pieces] [--held] */
 static void request(void)
 {
     struct visit v;
@@ -300,6 +301,10 @@ static void request(void)
         api_v1_handle_ruler(&c, str_from(v.req.path, strlen("/config/v1")));
     else
         api_v1_handle(&c, v.req.path);
+    const size_t held = w.v1.budget.used_bytes;
+    say_pieces(&v.res);
+    if (scenario_has("held"))
+        scenario_say("it held %s", held == 0 ? "nothing" : held == v.res.body.n ? "its body" : held < 1 << 20 ? "a little" : "much");
     visit_end(&v);
     assert_int_equal(w.v1.budget.used_bytes, 0);
 }
@@ -334,7 +339,7 @@ static void begin(void)
         .hostname = STR("host"),
         .started = { 10, 0 },
         .reload_ok = true,
-        .reloaded_at = 999999,
+        .reloaded_at = 999998,
         .features_json = STR("{\"api\":{}}"),
         .flags = flags,
         .flags_count = ARRAY_LEN(flags),
@@ -369,7 +374,8 @@ int main(void)
         { "scraped", scraped },       { "rules", rules },
         { "many-rules", many_rules }, { "evaluate", evaluate },
         { "measure", measure },       { "series", spy_store_series },
-        { "store", spy_store_set },   { 0 },
+        { "store", spy_store_set },   { "repeat", repeat },
+        { 0 },
     };
     static const char *const paths[] = {
         "tests/unit/api/v1/routes.scn",      "tests/unit/api/v1/query.scn",
