@@ -277,7 +277,7 @@ static bool pull(void *arg, struct buf *out, bool *done)
     *done = b->at == n || !goes_on;
     if (!*done)
         return true;
-    if (b->ruler && b->alerts_only && out->p[out->n - 1] == '[') { /* none: null, as Go writes such a list */
+    if (b->ruler && b->alerts_only && !b->w.need_comma) { /* none: null, as Go writes such a list */
         buf_truncate(out, out->n - 1);
         buf_c(out, "null}}");
         return true;
