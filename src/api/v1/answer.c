@@ -3,7 +3,6 @@
 
 #include "base/mem.h"
 #include "base/num.h"
-#include "base/utf8.h"
 #include "json/writer.h"
 
 #define PIECE_BYTES 32768
@@ -140,7 +139,6 @@ struct result_body {
     const int64_t *times;    /* most series of a range have all its steps: their texts are made once */
     struct num_lead *leads;  /* of times */
     struct str stats;        /* text of the stats member, in the request's arena; empty: none */
-    struct str extra;        /* warning about the stats parameter */
 };
 
 static void write_labels(struct buf *out, struct labels ls)
@@ -262,8 +260,7 @@ static void write_end(struct result_body *b, struct buf *out)
         buf_str(out, b->stats);
     }
     buf_byte(out, '}');
-    struct str extra = b->truncated ? truncated_text : b->extra;
-    write_notes(out, "warnings", "warning", &b->r->warnings, extra);
+    write_notes(out, "warnings", "warning", &b->r->warnings, b->truncated ? truncated_text : STR_EMPTY);
     write_notes(out, "infos", "info", &b->r->infos, STR_EMPTY);
     buf_byte(out, '}');
 }
@@ -377,15 +374,15 @@ static struct str stats_text(const struct api_call *c)
     return arena_str_take(c->req->arena, &b);
 }
 
-static struct str stats_warning(struct api_call *c)
+static struct str_list with_stats_warning(const struct api_call *c, struct str_list others)
 {
-    struct buf b = { 0 };
-    go_quote(&b, c->job->stats);
-    struct str s = arena_printf(c->req->arena,
-                                "value %.*s for parameter \"stats\" is deprecated and will be rejected in the next major release, use \"true\" or \"all\"",
-                                STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    return s;
+    struct str *v = arena_alloc_array(c->req->arena, others.n + 1, sizeof *v);
+    v[0] = arena_printf(c->req->arena,
+                        "value %s for parameter \"stats\" is deprecated and will be rejected in the next major release, use \"true\" or \"all\"",
+                        api_quoted(c->req->arena, c->job->stats));
+    for (size_t i = 0; i < others.n; i++)
+        v[i + 1] = others.v[i];
+    return (struct str_list){ v, others.n + 1 };
 }
 
 void v1_answer_result(struct api_call *c, struct promql_result *r)
@@ -402,7 +399,7 @@ void v1_answer_result(struct api_call *c, struct promql_result *r)
     if (c->job->stats.n) {
         b->stats = stats_text(c);
         if (!str_eq(c->job->stats, STR("true")) && !str_eq(c->job->stats, STR("all")))
-            b->extra = stats_warning(c);
+            r->warnings = with_stats_warning(c, r->warnings);
     }
     c->job->ran.per_step = NULL; /* it dies with the result */
     api_answer_pull(c, pull_result, b, end_result);
