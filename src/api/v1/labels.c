@@ -94,7 +94,7 @@ static struct str unescape_name(struct arena *a, struct str s)
         uint32_t r = 0;
         while (end < s.n && s.p[end] != '_' && end - i <= 6 && ascii_is_xdigit(s.p[end]))
             r = r << 4 | (uint32_t)ascii_xdigit_value(s.p[end++]);
-        ok = end < s.n && s.p[end] == '_' && end > i + 1;
+        ok = end < s.n && s.p[end] == '_' && r <= 0x10FFFF && (r < 0xD800 || r > 0xDFFF);
         if (ok)
             utf8_append(&b, r);
         i = end;
