@@ -3,6 +3,7 @@
 #include "lib/scenario.h"
 
 #include "api/v1.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "lib/alert_world.h"
 #include "lib/given_config.h"
@@ -27,7 +28,7 @@ static struct {
     enum err_code failure;
     struct api_logged logged[8]; /* key: its end */
     size_t logged_count;
-    struct api_node nodes[8];
+    struct api_node *nodes; /* without spare room, so that reading beyond them is seen */
     size_t nodes_count;
     struct api_cluster cluster;
 } w;
@@ -288,6 +289,7 @@ static void logged(void)
 /* node NAME [--self] [--gone] [--upstream] [--config=] [--silences=] [--heard=] [--clock=] [--trouble=] */
 static void node(void)
 {
+    w.nodes = mem_realloc(w.nodes, (w.nodes_count + 1) * sizeof *w.nodes);
     w.nodes[w.nodes_count++] =
         (struct api_node){ .name = scenario_word(1),
                            .address = arena_printf(scenario_arena(), "%s:9094", scenario_word(1).p),
@@ -379,6 +381,7 @@ static void end(void)
     rule_list_release(w.rules);
     spy_store_end();
     history_free(w.history);
+    mem_free(w.nodes);
     alert_world_deinit(&w.world);
     if (w.config)
         config_release(w.config);
