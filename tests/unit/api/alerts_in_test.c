@@ -223,7 +223,8 @@ static void times_keep_their_zones_and_an_end_is_over_from_its_instant_on(void *
         { ONE("'endsAt':'2023-11-14T22:13:20.5Z'"), "{a=b}{} 0 0; " IS_OVER },
         { ONE("'startsAt':'2023-11-14T22:18:20.5Z'"), "{a=b}{} 300000 300000 by timeout; " FIRES },
         { ONE("'startsAt':'2023-11-14T22:18:20.501Z'"), FIRES ", 1 invalid: start time must be before end time" },
-        { ONE("'startsAt':'2023-01-02','endsAt':'2023-01-01'"), IS_OVER ", 1 invalid: start time must be before end time" },
+        { ONE("'startsAt':'2023-01-02','endsAt':'2023-01-01'"),
+          IS_OVER ", 1 invalid: start time must be before end time" },
     };
     check(cases, ARRAY_LEN(cases), false);
 }
@@ -240,7 +241,8 @@ static void members_are_read_as_go_reads_them(void **state)
         { ONE("'labels':null"), "422 602 0.labels in body is required" },
         { ONE("'annotations':{'c':'d'},'annotations':null"), "{a=b}{}" PLAIN FIRES },
         { ONE("'annotations':{'c':null},'annotations':{'b':'1'}"), "{a=b}{b=1,c=}" PLAIN FIRES },
-        { ONE("'annotations':{'d':'1','c':'2','b':'3','a':'4','c':'5','d':'6','a':'7'}"), "{a=b}{a=7,b=3,c=5,d=6}" PLAIN FIRES },
+        { ONE("'annotations':{'d':'1','c':'2','b':'3','a':'4','c':'5','d':'6','a':'7'}"),
+          "{a=b}{a=7,b=3,c=5,d=6}" PLAIN FIRES },
         { ONE("'generatorURL':'/x','generatorURL':null"), "{a=b}{}/x" PLAIN FIRES },
         { ONE("'generatorURL':'http://p/graph?g0.expr=a b~'"), "{a=b}{}http://p/graph?g0.expr=a b~" PLAIN FIRES },
         { "[{'labels':{'a':'1','b':'2'},'annotations':{'c':'3','d':'4'},'generatorURL':'/x'},{'labels':{'e':'5'}},"
@@ -277,7 +279,8 @@ static void each_invalid_alert_has_a_line_that_names_its_first_fault(void **stat
     };
     static const char *const classic[][2] = {
         { ONE("'annotations':{'_c1':'e'}"), "{a=b}{_c1=e}" PLAIN FIRES },
-        { "[{'labels':{'a':'1','b.':'2','c.':'3'}},{'labels':{'a':'1'},'annotations':{'a':'1','z.':'2'}},{'labels':{}}]",
+        { "[{'labels':{'a':'1','b.':'2','c.':'3'}},{'labels':{'a':'1'},'annotations':{'a':'1','z.':'2'}},"
+          "{'labels':{}}]",
           "3 firing, 0 resolved, 3 invalid: invalid label set: invalid name \"b.\"\n"
           "invalid annotations: invalid name \"z.\"\nat least one label pair required" },
     };
@@ -291,7 +294,8 @@ static void a_set_has_4096_pairs_at_most_and_a_body_any_number_of_alerts(void **
     struct buf pairs = { 0 }, alerts = { 0 };
     for (int i = 1; i < 4096; i++)
         buf_printf(&pairs, ",\"l%04d\":\"v\"", i);
-    assert_int_equal(parsed(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s}}]", pairs.p).p, false).specs[0].labels.n, 4096);
+    assert_int_equal(parsed(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s}}]", pairs.p).p, false).specs[0].labels.n,
+                     4096);
     struct api_refusal r = refused(arena_printf(&arena, "[{\"labels\":{\"a\":\"b\"%s,\"z\":\"\"}}]", pairs.p).p);
     assert_int_equal(r.status, 400);
     assert_true(str_ends(r.message, STR("more than 4096 pairs in one set")));

@@ -15,7 +15,8 @@ static inline void repeat(void)
     buf_deinit(&b);
 }
 
-/* With --pieces[=N] a request says how many KiB each pull adds to a piece that has N bytes already. Before visit_end(). */
+/* With --pieces[=N] a request says how many KiB each pull adds to a piece that has N bytes already.
+ * Before visit_end(). */
 static inline void say_pieces(struct http_response *res)
 {
     const size_t filled = scenario_option("pieces").n ? (size_t)scenario_number("pieces", 0) : 0;

@@ -158,7 +158,8 @@ static void a_member_that_is_null_is_missing(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
         assert_string_equal(said(cases[i][0]), arena_printf(&arena, "422 602 %s in body is required", cases[i][1]).p);
-    assert_string_equal(said(WITH("'startsAt':null,'matchers':[]")), "422 612 matchers in body should have at least 1 items");
+    assert_string_equal(said(WITH("'startsAt':null,'matchers':[]")),
+                        "422 612 matchers in body should have at least 1 items");
 }
 
 static void a_thousand_matchers_and_annotations_are_the_most(void **state)

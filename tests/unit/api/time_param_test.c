@@ -131,7 +131,8 @@ static void a_time_is_seconds_rounded_to_milliseconds_or_rfc_3339(void **state)
         { "-Inf", API_TIME_MIN },
         { "1970-01-01T01:00:01.9999+01:00", 1999 },
     };
-    static const char *const others[] = { "", "_", "_1", "1_", "1__0", "1_.5", "1._5", "1 ", "1s", "1e999", "1970-01-01" };
+    static const char *const others[] = { "", "_", "_1", "1_", "1__0", "1_.5", "1._5",
+                                          "1 ", "1s", "1e999", "1970-01-01" };
     wall_ms ms;
     for (size_t i = 0; i < ARRAY_LEN(times); i++) {
         ms = 7;

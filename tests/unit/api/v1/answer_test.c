@@ -56,8 +56,8 @@ static size_t pull(struct buf *body, size_t filled, bool *done)
     return got;
 }
 
-/* Takes the body and ends the call. Narrow: a piece has room for one byte, and before it comes one that has none. Returns how
- * many pieces that took. */
+/* Takes the body and ends the call. Narrow: a piece has room for one byte, and before it comes one that has none.
+ * Returns how many pieces that took. */
 static size_t end(const char *wanted, bool narrow)
 {
     struct buf body = { 0 };
@@ -116,13 +116,15 @@ static struct promql_result *result_of(const struct shape *s)
 
 static void expect_series(struct buf *out, const struct promql_series *s, bool is_matrix)
 {
-    const char *floats = is_matrix ? ",\"values\":[" : ",\"value\":", *histograms = is_matrix ? ",\"histograms\":[" : ",\"histogram\":";
+    const char *floats = is_matrix ? ",\"values\":[" : ",\"value\":";
+    const char *histograms = is_matrix ? ",\"histograms\":[" : ",\"histogram\":";
     buf_printf(out, "{\"metric\":{\"l\":\"%.*s\"}", STR_ARG(s->labels.v[0].value));
     for (size_t i = 0; i < s->n; i++)
-        buf_printf(out, "%s[%lld%s,\"%zu.25\"]%s", i ? "," : floats, (long long)(s->t[i] / 1000), s->t[i] % 1000 ? ".500" : "", i,
-                   is_matrix && i + 1 == s->n ? "]" : "");
+        buf_printf(out, "%s[%lld%s,\"%zu.25\"]%s", i ? "," : floats, (long long)(s->t[i] / 1000),
+                   s->t[i] % 1000 ? ".500" : "", i, is_matrix && i + 1 == s->n ? "]" : "");
     for (size_t i = 0; i < s->hn; i++)
-        buf_printf(out, "%s[%lld%s,{\"count\":\"0\",\"sum\":\"%zu\"}]%s", i ? "," : histograms, (long long)(s->ht[i] / 1000),
+        buf_printf(out, "%s[%lld%s,{\"count\":\"0\",\"sum\":\"%zu\"}]%s", i ? "," : histograms,
+                   (long long)(s->ht[i] / 1000),
                    s->ht[i] % 1000 ? ".500" : "", i, is_matrix && i + 1 == s->hn ? "]" : "");
     buf_c(out, "}");
 }
@@ -131,7 +133,8 @@ static size_t check(const struct shape *s, bool narrow)
 {
     struct promql_result *r = result_of(s);
     struct buf wanted = { 0 };
-    buf_printf(&wanted, "{\"status\":\"success\",\"data\":{\"resultType\":\"%s\",\"result\":[", s->type == PROMQL_MATRIX ? "matrix" : "vector");
+    buf_printf(&wanted, "{\"status\":\"success\",\"data\":{\"resultType\":\"%s\",\"result\":[",
+               s->type == PROMQL_MATRIX ? "matrix" : "vector");
     for (size_t k = 0; k < r->n; k++) {
         buf_c(&wanted, k ? "," : "");
         expect_series(&wanted, &r->series[k], s->type == PROMQL_MATRIX);
@@ -159,7 +162,8 @@ static void pieces_end_anywhere_and_make_one_document(void **state)
         check(&shapes[i], false);
 }
 
-/* The first piece has the envelope. Then labels go with a first float, further floats go by 128, and histograms one by one. */
+/* The first piece has the envelope. Then labels go with a first float, further floats go by 128, and
+ * histograms one by one. */
 static void a_full_piece_takes_nothing_and_any_other_takes_something(void **state)
 {
     (void)state;

@@ -304,7 +304,8 @@ static void request(void)
     const size_t held = w.v1.budget.used_bytes;
     say_pieces(&v.res);
     if (scenario_has("held"))
-        scenario_say("it held %s", held == 0 ? "nothing" : held == v.res.body.n ? "its body" : held < 1 << 20 ? "a little" : "much");
+        scenario_say("it held %s",
+                     held == 0 ? "nothing" : held == v.res.body.n ? "its body" : held < 1 << 20 ? "a little" : "much");
     visit_end(&v);
     assert_int_equal(w.v1.budget.used_bytes, 0);
 }
