@@ -6,12 +6,14 @@
  * A3  reset keeps the oldest block only, so that a burst does not pin its memory and a steady user allocates nothing.
  * A4  The stock holds at most STOCK_BLOCKS blocks of BLOCK_BYTES_MAX. A block is in one slot or in one arena: who takes it
  *     out by exchange is alone with it, who puts it into an empty slot forgets it. Release on the way in and acquire on the
- *     way out carry its bytes from thread to thread. What was used of it is cleared by who takes it. */
+ *     way out carry its bytes from thread to thread. What was used of it is cleared by who takes it.
+ * A5  To AddressSanitizer only the bytes that were asked for exist, and only until the reset. */
 #include "base/arena.h"
 
 #include "base/buf.h"
 #include "base/mem.h"
 
+#include <sanitizer/asan_interface.h>
 #include <stdatomic.h>
 #include <stdio.h>
 
@@ -28,14 +30,21 @@ static const size_t BLOCK_BYTES_MAX = 1u << 20;
 
 static _Atomic(struct arena_block *) stock[STOCK_BLOCKS];
 
+static void block_clear(struct arena_block *block)
+{
+    ASAN_UNPOISON_MEMORY_REGION(block->data, block->used);
+    memset(block->data, 0, block->used);
+    ASAN_POISON_MEMORY_REGION(block->data, block->used);
+    block->used = 0;
+}
+
 static struct arena_block *stock_take(void)
 {
     for (size_t i = 0; i < STOCK_BLOCKS; i++) {
         struct arena_block *block = atomic_load_explicit(&stock[i], memory_order_relaxed);
         if (!block || !(block = atomic_exchange_explicit(&stock[i], NULL, memory_order_acquire)))
             continue;
-        memset(block->data, 0, block->used);
-        block->used = 0;
+        block_clear(block);
         return block;
     }
     return NULL;
@@ -89,8 +98,7 @@ void arena_reset(struct arena *a)
         block_free(a, a->head);
         a->head = older;
     }
-    memset(a->head->data, 0, a->head->used);
-    a->head->used = 0;
+    block_clear(a->head);
     a->block_bytes = a->head->size < BLOCK_BYTES_MAX ? a->head->size * 2 : BLOCK_BYTES_MAX;
 }
 
@@ -103,18 +111,20 @@ static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, 
     struct arena_block *block = a->recycles && size == BLOCK_BYTES_MAX ? stock_take() : NULL;
     if (!block)
         block = mem_alloc(sizeof *block + size);
+    ASAN_POISON_MEMORY_REGION(block->data, size);
     block->size = size;
     block->older = a->head;
     a->block_bytes = size < BLOCK_BYTES_MAX / 2 ? size * 2 : BLOCK_BYTES_MAX;
     return a->head = block;
 }
 
-static void *take(struct arena *a, size_t rounded)
+static void *take(struct arena *a, size_t n, size_t rounded)
 {
     struct arena_block *block = a->head;
     if (UNLIKELY(!block || block->size - block->used < rounded))
         block = add_block(a, rounded);
     void *p = block->data + block->used;
+    ASAN_UNPOISON_MEMORY_REGION(p, n);
     block->used += rounded;
     a->used_bytes += rounded;
     return p;
@@ -128,7 +138,7 @@ void *arena_try_alloc(struct arena *a, size_t n)
     size_t rounded = ((n ? n : 1) + align - 1) & ~(align - 1);
     if (UNLIKELY(rounded > a->limit_bytes || a->used_bytes > a->limit_bytes - rounded))
         return NULL;
-    return take(a, rounded);
+    return take(a, n, rounded);
 }
 
 void *arena_try_alloc_array(struct arena *a, size_t count, size_t size)
