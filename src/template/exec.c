@@ -93,7 +93,7 @@ static inline bool take_steps(struct exec *x, uint32_t n)
 {
     struct exec_budget *b = &x->shared->budget;
     uint64_t left = b->steps_left - n;
-    if (LIKELY(b->steps_left >= n && b->steps_left / POLL_STEPS == left / POLL_STEPS && !x->out->overflow)) {
+    if (LIKELY(b->steps_left >= n && b->steps_told - left < POLL_STEPS && !x->out->overflow)) {
         b->steps_left = left;
         return true;
     }

@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #define WIDTH_MAX       1000000
+#define DIGITS_MAX      800 /* no double has more; libc would make a million zeros only to drop them */
 #define PRINT_DEPTH_MAX 64
 
 struct fmt {
@@ -371,6 +372,7 @@ static void format_double(struct fmt *f, double v, rune verb)
 {
     int64_t prec = f->has_prec ? f->prec : is_one_of(verb, "fFeE") ? 6 : -1;
     verb = verb == 'v' ? 'g' : verb;
+    const int64_t most = is_one_of(verb, "gG") ? DIGITS_MAX : WIDTH_MAX;
     struct buf num = { 0 };
     bool negative = signbit(v) && !isnan(v);
     double abs = negative ? -v : v;
@@ -384,7 +386,7 @@ static void format_double(struct fmt *f, double v, rune verb)
     else if (verb == 'b')
         write_binary_float(&num, abs);
     else
-        num_write_f64(&num, abs, (char)(verb == 'F' ? 'f' : verb), prec > WIDTH_MAX ? WIDTH_MAX : (int)prec);
+        num_write_f64(&num, abs, (char)(verb == 'F' ? 'f' : verb), (int)(prec < most ? prec : most));
     for (size_t i = 0; verb == 'X' && i < num.n; i++)
         num.p[i] = ascii_upper(num.p[i]);
     if (f->space && num.p[0] == '+' && !f->plus)

@@ -7,6 +7,8 @@
 #include "lib/alloc_count.h"
 #include "template/template.h"
 
+#include <stdio.h>
+
 struct fixture {
     struct template_set *set;
     struct template_renderer *r;
@@ -155,6 +157,23 @@ static void a_rendering_can_be_cancelled(void **state)
     end(&f);
 }
 
+static void long_results_are_told_as_they_are_made(void **state)
+{
+    struct fixture f;
+    (void)state;
+    begin(&f, "");
+    for (unsigned steps = 4096; steps < 4096 + 256; steps += 17) { /* what a result is worth; none may slip between two looks */
+        char text[100];
+        uint64_t spent = 0;
+        struct template_run run = { .hooks = &(struct template_hooks){ .arg = &spent, .spend = spend } };
+        (void)snprintf(text, sizeof text, "{{ range 1000 }}{{ $x := printf \"%%%ud\" 1 }}{{ end }}", steps * 128);
+        assert_false(render(&f, &run, text));
+        assert_int_equal(f.err.code, ERR_CANCELLED);
+        assert_in_range(spent, 10000, 10000 + steps + 256);
+    }
+    end(&f);
+}
+
 static void deep_nesting_is_refused_not_fatal(void **state)
 {
     struct fixture f;
@@ -249,6 +268,7 @@ int main(void)
         cmocka_unit_test(the_bound_of_a_rendering_is_not_left_to_the_buffer),
         cmocka_unit_test(endless_templates_end_in_a_limit),
         cmocka_unit_test(a_rendering_can_be_cancelled),
+        cmocka_unit_test(long_results_are_told_as_they_are_made),
         cmocka_unit_test(deep_nesting_is_refused_not_fatal),
         cmocka_unit_test(route_labels_render_on_demand_and_cycles_are_told),
         cmocka_unit_test(checks_know_the_engines_own_functions_only),
