@@ -16,9 +16,8 @@ static void write_silence(struct json_writer *w, const struct silence *s, struct
     jw_kv(w, STR("state"), silence_state_text(silence_state_at(s, now)));
     jw_object_end(w);
     api_write_time(w, STR("updatedAt"), s->updated_at);
-    if (s->annotations.n) {
+    if (s->annotations.n)
         api_write_labels(w, STR("annotations"), s->annotations);
-    }
     jw_kv(w, STR("comment"), s->comment);
     jw_kv(w, STR("createdBy"), s->created_by);
     api_write_time(w, STR("endsAt"), s->ends_at);
@@ -56,9 +55,11 @@ static void listing_end(void *arg)
     silence_view_release(l->view);
 }
 
+/* One with several sets fails the list, as upstream; but not once it has been ended. */
 static bool listed(const struct listing *l, const struct silence *s)
 {
-    return !s->uncompiled && l->wanted[silence_state_at(s, l->now)] && silence_has_matchers(s, &l->filters);
+    const enum silence_state state = silence_state_at(s, l->now);
+    return !s->uncompiled && l->wanted[state] && (s->sets_count <= 1 || state != SILENCE_EXPIRED) && silence_has_matchers(s, &l->filters);
 }
 
 static void pick(struct listing *l)
