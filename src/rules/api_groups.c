@@ -103,6 +103,8 @@ static bool check(const struct api_groups *g, const struct api_group *old, struc
         return err_set(err, ERR_INVALID, "the name of the %s is too long", fits ? "group" : "namespace");
     if (text.n > API_GROUP_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "a group may have %u bytes", API_GROUP_BYTES_MAX);
+    if (!utf8_valid(text))
+        return err_set(err, ERR_INVALID, "a group must be UTF-8");
     if ((!old && g->n >= API_GROUPS_MAX) || g->bytes - (old ? old->text.n : 0) + text.n > API_GROUPS_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "there are too many groups (at most %d, of %u bytes together)", API_GROUPS_MAX, API_GROUPS_BYTES_MAX);
     return true;

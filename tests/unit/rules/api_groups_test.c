@@ -173,6 +173,7 @@ static void each_limit_may_be_reached_and_not_passed(void **state)
     assert_string_equal(refusal(&g, str_of(x.p, 241), STR("g"), STR("t")), "the name of the namespace is too long");
     assert_string_equal(refusal(&g, STR("s"), str_of(x.p, 1025), STR("t")), "the name of the group is too long");
     assert_string_equal(refusal(&g, STR("s"), STR("g"), buf_view(&x)), "a group may have 1048576 bytes");
+    assert_string_equal(refusal(&g, STR("s"), STR("g"), STR("\xff")), "a group must be UTF-8");
     assert_string_equal(refusal(&g, STR_EMPTY, STR("g"), STR("t")), "a namespace and a group must have names");
     assert_string_equal(refusal(&g, STR("\xff"), STR("g"), STR("t")),
                         "the names of a namespace and a group must be UTF-8");
