@@ -101,6 +101,10 @@ bool sandbox_files(const struct str *folders, size_t n, struct err *err)
 #define FAIL(code)          BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | (code))
 #define PASS                BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
 #define NO(call)            IF(BPF_JEQ, SYS_##call, FAIL(EPERM))
+/* A file is not made set-user-ID either. The mode, which follows the flags, counts only with some of those. */
+#define NO_SET_ID(call, flags)                                                                                         \
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_##call, 0, 7), LOAD(args[flags]),                                          \
+        UNLESS(BPF_JSET, O_CREAT | (O_TMPFILE & ~O_DIRECTORY), PASS), LOAD(args[(flags) + 1]), IF(BPF_JSET, S_ISUID | S_ISGID, FAIL(EPERM)), PASS
 
 bool sandbox_calls(struct err *err)
 {
@@ -115,8 +119,9 @@ bool sandbox_calls(struct err *err)
         NO(bpf), NO(userfaultfd), NO(io_uring_setup), NO(add_key), NO(request_key), NO(keyctl),
         /* Landlock does not look at these. */
         NO(fchmod), NO(fchmodat), NO(fchmodat2), NO(fchown), NO(fchownat), NO(setxattr), NO(lsetxattr), NO(fsetxattr),
+        NO(removexattr), NO(lremovexattr), NO(fremovexattr), NO(mknodat), NO_SET_ID(openat, 2), IF(BPF_JEQ, SYS_openat2, FAIL(ENOSYS)),
 #ifdef __x86_64__
-        NO(chmod), NO(chown), NO(lchown), NO(fork), NO(vfork), NO(iopl), NO(ioperm), NO(modify_ldt),
+        NO(chmod), NO(chown), NO(lchown), NO(fork), NO(vfork), NO(iopl), NO(ioperm), NO(modify_ldt), NO(mknod), NO(creat), NO_SET_ID(open, 1),
 #endif
         /* Threads only. The flags of clone3 cannot be seen from here; without it the C library takes clone. */
         IF(BPF_JEQ, SYS_clone3, FAIL(ENOSYS)),

@@ -13,6 +13,7 @@
 #include <sys/ptrace.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -99,6 +100,11 @@ static void try_calls(struct err *err)
     FAILS(unshare(0), EPERM);
     FAILS(chmod(".", 0777), EPERM);
     FAILS(syscall(463, -1, NULL, 0, NULL, NULL, 0), ENOSYS); /* setxattrat: an ACL is a mode, too */
+    FAILS(syscall(SYS_removexattr, ".", "system.posix_acl_access"), EPERM);
+    FAILS(open("program", O_CREAT | O_WRONLY, 04755), EPERM);
+    FAILS(open(".", O_TMPFILE | O_WRONLY, 02755), EPERM);
+    FAILS(mknod("program", S_IFREG | 04755, 0), EPERM);
+    HOLDS(open("file", O_CREAT | O_WRONLY, 0755) >= 0 && syscall(SYS_openat, AT_FDCWD, "file", O_RDONLY, 04755) >= 0);
 }
 
 static void threads_start_and_programs_do_not(void **state)
