@@ -394,8 +394,8 @@ static struct html_context output_context(struct escaper *e, struct html_context
 {
     bool ok;
     struct html_context end = escape_body(e, c, t, &ok);
-    if (!ok) {
-        /* Once more, assuming what came out. */
+    if (!ok && end.state != HTML_ERROR) {
+        /* Once more, assuming what came out. Not after an error, which stays: each caller would double the work. */
         struct html_context again = escape_body(e, end, t, &ok);
         if (ok)
             end = again;

@@ -97,6 +97,17 @@ static void predefined_escapers_come_last_without_doubling(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
+static void an_error_at_the_end_of_a_chain_of_calls_is_found_once(void **state)
+{
+    (void)state;
+    struct buf text = { 0 };
+    for (int i = 0; i < 40; i++)
+        buf_printf(&text, "{{ define \"%d\" }}{{ template \"%d\" }}{{ end }}", i, i + 1);
+    buf_c(&text, "{{ template \"0\" }}");
+    check(&(struct rendering){ text.p, NULL, "no such template \"40\"" }, 1);
+    buf_deinit(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -106,6 +117,7 @@ int main(void)
         cmocka_unit_test(contexts_that_do_not_meet_are_errors_before_any_output),
         cmocka_unit_test(a_template_is_escaped_for_each_context_that_calls_it),
         cmocka_unit_test(predefined_escapers_come_last_without_doubling),
+        cmocka_unit_test(an_error_at_the_end_of_a_chain_of_calls_is_found_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
