@@ -74,7 +74,7 @@ bool size_parse(struct str text, int64_t *bytes, struct err *err)
     }
     if (rest.n == 0)
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(text));
-    if (!sum_pieces(text, rest, 0, IEC_COUNT, &sum, err) && !sum_pieces(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
+    if (!sum_pieces(text, rest, 0, IEC_COUNT, &sum, &(struct err){ 0 }) && !sum_pieces(text, rest, IEC_COUNT - 1, ARRAY_LEN(units), &sum, err))
         return false;
     if (sum >= 9223372036854775808.0)
         return err_set(err, ERR_INVALID, "units: overflow parsing unit");

@@ -14,6 +14,7 @@ static void is(const char *text, int64_t want, const char *printed)
     if (!size_parse(str_c(text), &bytes, &err))
         fail_msg("`%s`: %s", text, err.text);
     assert_int_equal(bytes, want);
+    assert_int_equal(err.code, ERR_NONE);
     size_write(&out, bytes);
     assert_string_equal(out.p, printed);
     buf_deinit(&out);
