@@ -246,7 +246,7 @@ static void write_element(struct buf *b, const struct layout_chunk *chunk, const
         write_int(b, c->second, width);
         break;
     case LAYOUT_YEAR:
-        write_int(b, width == 4 ? c->year : c->year < 0 ? 0 : c->year % 100, width);
+        write_int(b, width == 4 ? c->year : (c->year < 0 ? -c->year : c->year) % 100, width);
         break;
     case LAYOUT_PM:
         buf_str(b, c->hour >= 12 ? chunk->text : layout_am(chunk));

@@ -45,6 +45,7 @@ static void zones_without_a_name_show_their_offset(void **state)
     format_is(&t, "2006-01-02T15:04:05Z07:00 MST", "2006-01-02T22:04:05Z UTC");
     t = (struct go_time){ .t = { WIRE_TIME_ZERO.s, 0 } };
     format_is(&t, "2006-01-02 15:04:05 Mon 06", "0001-01-01 00:00:00 Mon 01");
+    format_is(&(struct go_time){ .t = { -70000000000, 0 } }, "2006 06", "-0249 49");
 }
 
 static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns, const char *printed)
@@ -107,6 +108,21 @@ static void long_layouts_are_refused(void **state)
     buf_deinit(&b);
 }
 
+static void the_longest_text_is_read_and_what_is_no_month_or_day_has_no_name(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    struct go_time t;
+    struct err err = { 0 };
+    buf_fill(&b, 'x', GO_TIME_LAYOUT_MAX);
+    assert_true(go_time_parse(buf_view(&b), buf_view(&b), NULL, &t, &err));
+    buf_byte(&b, 'x');
+    assert_false(go_time_parse(STR("x"), buf_view(&b), NULL, &t, &err));
+    assert_int_equal(err.code, ERR_LIMIT);
+    assert_int_equal(go_month_name(0).n + go_month_name(13).n + go_weekday_name(-1).n + go_weekday_name(7).n, 0);
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -115,6 +131,7 @@ int main(void)
         cmocka_unit_test(texts_parse_by_their_layout),
         cmocka_unit_test(errors_are_gos),
         cmocka_unit_test(long_layouts_are_refused),
+        cmocka_unit_test(the_longest_text_is_read_and_what_is_no_month_or_day_has_no_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
