@@ -396,6 +396,175 @@ static void a_walk_that_is_given_up_is_a_failure(void **state)
     arena_deinit(&a);
 }
 
+/* Goes down to the first null, and objects to it. */
+static void find_null(struct json_reader *r)
+{
+    struct str key;
+    enum jr_type type = jr_peek(r);
+    if (jr_take_null(r))
+        assert_false(jr_fail(r, "null"));
+    else if (type == JR_OBJECT)
+        for (jr_object(r); jr_member(r, &key);)
+            find_null(r);
+    else if (type == JR_ARRAY)
+        for (jr_array(r); jr_element(r);)
+            find_null(r);
+    else
+        jr_skip(r);
+}
+
+static void null_is_at(struct str text, const char *want)
+{
+    struct arena a;
+    struct json_reader r;
+    struct err err = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    json_reader_init(&r, text, &a);
+    find_null(&r);
+    assert_false(jr_fail(&r, "the first objection stays"));
+    assert_false(jr_finish(&r, &err));
+    assert_string_equal(err.text, want);
+    arena_deinit(&a);
+}
+
+static void a_path_counts_what_is_open_and_nothing_in_strings(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        { "null", "null" },
+        { "[null]", "[0]: null" },
+        { "{\"a\":null}", "a: null" },
+        { "[\"a\",[1,2],{\"b\":1,\"c\":2},[null]]", "[3][0]: null" },
+        { "{\"a\":\"b\",\"c\":{\"d\":{}},\"e\":{\"f\":[0,{\"g\":null}]}}", "e.f[1].g: null" },
+        { "[{\"a\":1},{\"b\":null}]", "[1].b: null" },
+        { "[\"\\\",[{\",\"\\\\\",\"\",null]", "[3]: null" },
+        { "{\"a\\\"\xff\":null}", "a\\\"\xef\xbf\xbd: null" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        null_is_at(str_c(rows[i][0]), rows[i][1]);
+    struct buf text = { 0 }, want = { 0 };
+    buf_printf(&text, "{\"%0129d\":null}", 0);
+    buf_printf(&want, "%0128d: null", 0);
+    null_is_at(buf_view(&text), want.p);
+    buf_deinit(&text);
+    buf_deinit(&want);
+}
+
+static bool read_as(struct json_reader *r, int kind)
+{
+    struct str s;
+    bool b;
+    double f;
+    int64_t i;
+    return kind == 0   ? jr_null(r)
+           : kind == 1 ? jr_bool(r, &b)
+           : kind == 2 ? jr_i64(r, &i)
+           : kind == 3 ? jr_str(r, &s)
+           : kind == 4 ? jr_array(r) && !jr_element(r)
+           : kind == 5 ? jr_object(r) && !jr_member(r, &s)
+           : kind == 6 ? jr_f64(r, &f)
+           : kind == 7 ? jr_raw(r, &s)
+                       : jr_skip(r);
+}
+
+static void each_reader_takes_its_own_type_and_nothing_that_is_cut(void **state)
+{
+    (void)state;
+    static const char *const texts[] = { "null", "false", "-1", "\"\\u00e9\"", "[]", "{}" };
+    static const char *const names[] = { "null", "a boolean", "a number", "a string", "an array", "an object", "a number" };
+    struct arena a;
+    struct json_reader r;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int kind = 0; kind < 9; kind++)
+        for (int t = 0; t < 6; t++) {
+            struct err err = { 0 };
+            bool fits = kind == t || kind > 6 || (kind == 6 && t == 2);
+            json_reader_init(&r, str_c(texts[t]), &a);
+            assert_int_equal(read_as(&r, kind), fits);
+            assert_int_equal(jr_finish(&r, &err), fits);
+            assert_string_equal(err.text, fits ? "" : arena_printf(&a, "expected %s, got %s", names[kind], names[t]).p);
+            for (size_t n = 0; fits && n < strlen(texts[t]); n++) {
+                json_reader_init(&r, str_of(texts[t], n), &a);
+                assert_int_equal(read_as(&r, kind), n == 1 && (kind == 4 || kind == 5));
+                assert_true(r.failed && r.syntax && jr_peek(&r) == JR_NONE);
+                assert_false(jr_finish(&r, &err));
+                assert_int_equal(err.column, n + 1);
+            }
+        }
+    arena_deinit(&a);
+}
+
+static void nothing_is_read_past_the_end_of_a_text(void **state)
+{
+    (void)state;
+    const struct str whole = STR("{ \"a long key, in words\"\t:\r\n[-10.25E-10, true, \"\\ud83d\\ude00\xc3\xa9\\n\", 0, null] }");
+    for (size_t n = 1; n <= whole.n; n++) {
+        struct buf out = { 0 };
+        struct err err = { 0 };
+        char *exact = memcpy(mem_alloc(n), whole.p, n);
+        assert_int_equal(copy_text(str_of(exact, n), &out, &err), n == whole.n);
+        assert_int_equal(skip_text(str_of(exact, n), &err), n == whole.n);
+        mem_free(exact);
+        buf_deinit(&out);
+    }
+}
+
+static void only_a_high_surrogate_and_a_low_one_are_a_pair(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        { "\\ud7ff\\ue000", "\xed\x9f\xbf\xee\x80\x80" },    { "\\ud800\\udc00", "\xf0\x90\x80\x80" },
+        { "\\uDBFF\\uDFFF", "\xf4\x8f\xbf\xbf" },            { "\\udc00\\udc00", "\xef\xbf\xbd\xef\xbf\xbd" },
+        { "\\ud800\\udbff", "\xef\xbf\xbd\xef\xbf\xbd" },    { "\\ud800\\ue000", "\xef\xbf\xbd\xee\x80\x80" },
+        { "\\udfff", "\xef\xbf\xbd" },                       { "\\ud800\\/dc00", "\xef\xbf\xbd/dc00" },
+        { "\\ud800xudc00", "\xef\xbf\xbdxudc00" },           { "\x80\x80\x80", "\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct buf text = { 0 }, out = { 0 };
+        buf_printf(&text, "\"%s\"", rows[i][0]);
+        assert_true(copy_text(buf_view(&text), &out, &(struct err){ 0 }));
+        assert_true(str_eq(str_sub(buf_view(&out), 1, out.n - 2), str_c(rows[i][1])));
+        buf_deinit(&text);
+        buf_deinit(&out);
+    }
+}
+
+static void a_byte_is_judged_alike_at_every_place_of_a_string(void **state)
+{
+    (void)state;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int c = 0; c < 256; c++)
+        for (size_t at = 1; at < 20; at++) {
+            char text[] = "\"xxxxxxxxxxxxxxxxxxx\"";
+            struct json_reader r;
+            struct str s;
+            text[at] = (char)c;
+            json_reader_init(&r, str_of(text, 21), &a);
+            assert_int_equal(jr_str(&r, &s), c >= ' ' && c != '\\');
+            assert_true(r.failed || s.n == (c == '"' ? at - 1 : c < 128 ? 19 : 21));
+        }
+    arena_deinit(&a);
+}
+
+static void what_follows_the_first_value_is_not_looked_at_if_that_is_asked(void **state)
+{
+    (void)state;
+    struct json_reader r;
+    struct err err = { 0 };
+    json_reader_init(&r, STR("[] x"), NULL);
+    assert_true(jr_skip(&r) && jr_finish_first(&r, &err));
+    json_reader_init(&r, STR("[] x"), NULL);
+    assert_false(jr_object(&r) || jr_finish_first(&r, &err));
+    assert_string_equal(err.text, "expected an object, got an array");
+    assert_false(jr_finish(&r, &err));
+    assert_string_equal(err.text, "invalid character 'x' after top-level value");
+    json_reader_init(&r, STR("{\"a\":1}"), NULL);
+    assert_true(jr_object(&r));
+    assert_false(jr_finish_first(&r, &err));
+    assert_string_equal(err.text, "unexpected value");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -411,6 +580,12 @@ int main(void)
         cmocka_unit_test(raw_values_are_their_bytes),
         cmocka_unit_test(a_walk_that_is_given_up_is_a_failure),
         cmocka_unit_test(agrees_with_jansson),
+        cmocka_unit_test(a_path_counts_what_is_open_and_nothing_in_strings),
+        cmocka_unit_test(each_reader_takes_its_own_type_and_nothing_that_is_cut),
+        cmocka_unit_test(nothing_is_read_past_the_end_of_a_text),
+        cmocka_unit_test(only_a_high_surrogate_and_a_low_one_are_a_pair),
+        cmocka_unit_test(a_byte_is_judged_alike_at_every_place_of_a_string),
+        cmocka_unit_test(what_follows_the_first_value_is_not_looked_at_if_that_is_asked),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

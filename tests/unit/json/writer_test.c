@@ -8,6 +8,7 @@
 #include "lib/alloc_count.h"
 
 #include <jansson.h>
+#include <math.h>
 #include <string.h>
 
 static void commas_come_by_themselves(void **state)
@@ -190,6 +191,28 @@ static void a_key_comes_with_any_kind_of_value(void **state)
     buf_deinit(&out);
 }
 
+static void times_are_in_utc_and_what_is_no_number_is_refused(void **state)
+{
+    (void)state;
+    static const struct {
+        double v;
+        const char *error;
+    } rows[] = { { NAN, "json: unsupported value: NaN" }, { INFINITY, "json: unsupported value: +Inf" }, { -INFINITY, "json: unsupported value: -Inf" } };
+    struct buf out = { 0 };
+    struct json_writer w;
+    struct err err = { 0 };
+    json_writer_init(&w, &out);
+    jw_time(&w, STR("t"), (struct wire_time){ 86401, 5000 });
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_false(jw_f64_checked(&w, rows[i].v, &err));
+        assert_string_equal(err.text, rows[i].error);
+    }
+    assert_true(jw_f64_checked(&w, 1e21, &err));
+    jw_kv(&w, STR("k"), STR("v"));
+    assert_string_equal(out.p, "\"t\":\"1970-01-02T00:00:01.000005Z\",1e+21,\"k\":\"v\"");
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -201,6 +224,7 @@ int main(void)
         cmocka_unit_test(a_full_buffer_takes_no_pair),
         cmocka_unit_test(a_warm_writer_allocates_nothing),
         cmocka_unit_test(a_key_comes_with_any_kind_of_value),
+        cmocka_unit_test(times_are_in_utc_and_what_is_no_number_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
