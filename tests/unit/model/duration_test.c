@@ -117,6 +117,15 @@ static void go_errors_are_gos(void **state)
     }
 }
 
+static void flags_have_days_and_weeks(void **state)
+{
+    (void)state;
+    struct err err = { 0 };
+    int64_t ns;
+    assert_true(flag_duration_parse(STR("1w1d1.5h"), &ns, &err));
+    assert_int_equal(ns, (8 * 86400 + 5400) * INT64_C(1000000000));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -125,6 +134,7 @@ int main(void)
         cmocka_unit_test(a_sign_is_taken_where_it_is_allowed),
         cmocka_unit_test(go_texts_parse_and_print),
         cmocka_unit_test(go_errors_are_gos),
+        cmocka_unit_test(flags_have_days_and_weeks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/rng.h"
+#include "json/reader.h"
 #include "json/writer.h"
 #include "model/labels.h"
 
@@ -140,6 +141,91 @@ static void names_follow_both_schemes(void **state)
     assert_false(label_name_is_utf8(STR_EMPTY));
 }
 
+static void sets_of_every_size_keep_the_last_value_of_each_name(void **state)
+{
+    (void)state;
+    static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+/";
+    struct rng rng;
+    rng_seed(&rng, 2);
+    for (size_t round = 0; round < 4 * 64; round++) {
+        struct label v[64];
+        struct str want[20] = { 0 };
+        size_t n = round / 4, swap = (size_t)rng_below(&rng, 64), kept = 0;
+        for (size_t i = 0; i < n; i++) { /* at random, in order, and in order but for one */
+            size_t name = round % 4 < 2 || (round % 4 == 3 && i == swap % n) ? (size_t)rng_below(&rng, 20) : i * 20 / n;
+            v[i] = (struct label){ str_of(letters + name, 1), want[name] = str_of(letters + i, rng_below(&rng, 8) > 0) };
+        }
+        struct labels ls = labels_normalize(v, n);
+        for (size_t name = 0; name < 20; name++)
+            if (want[name].n)
+                assert_true(kept < ls.n && ls.v[kept].name.p == letters + name && ls.v[kept++].value.p == want[name].p);
+        assert_int_equal(ls.n, kept);
+    }
+}
+
+static int sign(int v)
+{
+    return (v > 0) - (v < 0);
+}
+
+static void both_orders_are_total(void **state)
+{
+    (void)state;
+    static const struct {
+        struct label v[2];
+        size_t n;
+        int rank; /* in Alertmanager's order; the rows are in Prometheus's */
+    } rows[] = {
+        { { L("", "") }, 0, 0 },                { { L("a", "1") }, 1, 3 },              { { L("a", "1"), L("b", "1") }, 2, 6 },
+        { { L("a", "1"), L("b", "2") }, 2, 7 }, { { L("a", "1"), L("c", "1") }, 2, 5 }, { { L("a", "2") }, 1, 4 },
+        { { L("b", "1") }, 1, 2 },              { { L("c", "1") }, 1, 1 },
+    };
+    for (int i = 0; i < (int)ARRAY_LEN(rows); i++)
+        for (int k = 0; k < (int)ARRAY_LEN(rows); k++) {
+            const struct labels a = { rows[i].v, rows[i].n }, b = { rows[k].v, rows[k].n };
+            assert_int_equal(sign(labels_cmp_prometheus(a, b)), sign(i - k));
+            assert_int_equal(sign(labels_cmp(a, b)), sign(rows[i].rank - rows[k].rank));
+            assert_int_equal(labels_eq(a, b), i == k);
+        }
+}
+
+static void protobuf_has_a_message_for_each_label(void **state)
+{
+    (void)state;
+    const struct label v[] = { L("a", "1"), L("bb", "22") };
+    struct buf b = { 0 };
+    labels_write_pb(&b, 3, (struct labels){ v, 2 });
+    assert_true(str_eq(buf_view(&b), STR("\x1a\6\n\1a\x12\1" "1\x1a\10\n\2bb\x12\2" "22")));
+    buf_deinit(&b);
+}
+
+static void json_is_read_into_normal_form_up_to_a_bound(void **state)
+{
+    (void)state;
+    struct arena a;
+    struct buf text = { 0 };
+    struct json_reader r;
+    struct labels ls;
+    struct err err = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int n = 10000; n <= 10001; n++) {
+        buf_reset(&text);
+        buf_c(&text, "{\"b\":\"1\",\"a\":\"2\"");
+        for (int i = 2; i < n; i++)
+            buf_c(&text, ",\"c\":\"\"");
+        buf_byte(&text, '}');
+        json_reader_init(&r, buf_view(&text), &a);
+        labels_read_json(&r, &a, &ls);
+        assert_int_equal(jr_finish(&r, &err), n == 10000);
+        buf_reset(&text);
+        labels_write(&text, ls);
+        assert_string_equal(text.p, "{a=\"2\", b=\"1\"}");
+    }
+    assert_string_equal(err.text, "c: more than 10000 labels");
+    buf_deinit(&text);
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -151,6 +237,10 @@ int main(void)
         cmocka_unit_test(text_quotes_values_and_odd_names),
         cmocka_unit_test(json_is_an_object_of_strings),
         cmocka_unit_test(names_follow_both_schemes),
+        cmocka_unit_test(sets_of_every_size_keep_the_last_value_of_each_name),
+        cmocka_unit_test(both_orders_are_total),
+        cmocka_unit_test(protobuf_has_a_message_for_each_label),
+        cmocka_unit_test(json_is_read_into_normal_form_up_to_a_bound),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

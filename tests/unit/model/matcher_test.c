@@ -7,6 +7,8 @@
 
 #include "model/matcher.h"
 #include "model/matcher_effort.h"
+#include "model/matcher_json.h"
+#include "model/matcher_message.h"
 #include "regex/effort.h"
 
 static struct arena arena;
@@ -170,6 +172,57 @@ static void a_list_past_its_share_of_steps_matches_by_no_operator(void **state)
     matchers_deinit(&ms);
 }
 
+static void json_has_two_flags_for_the_operator(void **state)
+{
+    (void)state;
+    struct matchers ms = parse(MATCHER_UTF8, "a=1,b!=2,c=~3,d!~4", NULL);
+    struct buf b = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &b);
+    matchers_write_json(&w, ms.v, ms.n);
+    assert_string_equal(b.p, "[{\"isEqual\":true,\"isRegex\":false,\"name\":\"a\",\"value\":\"1\"},"
+                             "{\"isEqual\":false,\"isRegex\":false,\"name\":\"b\",\"value\":\"2\"},"
+                             "{\"isEqual\":true,\"isRegex\":true,\"name\":\"c\",\"value\":\"3\"},"
+                             "{\"isEqual\":false,\"isRegex\":true,\"name\":\"d\",\"value\":\"4\"}]");
+    buf_deinit(&b);
+    matchers_deinit(&ms);
+}
+
+static void a_message_is_read_back_and_its_dot_matches_a_newline(void **state)
+{
+    (void)state;
+    struct matchers ms = parse(MATCHER_UTF8, "a=.,a!=.,a=~.,a!~.", NULL);
+    struct matcher m;
+    struct err err = { 0 };
+    struct buf b = { 0 };
+    for (size_t i = 0; i < ms.n; i++) {
+        buf_reset(&b);
+        matcher_message_write(&b, 3, &ms.v[i]);
+        assert_true(matcher_message_read(str_from(buf_view(&b), 2), &m, &err) && matcher_eq(&m, &ms.v[i]));
+        assert_int_equal(m.re != NULL, i >= 2);
+        assert_int_equal(matcher_matches_value(&m, STR("\n")), m.op == MATCH_NE || m.op == MATCH_RE);
+        matcher_deinit(&m);
+        assert_null(m.re);
+    }
+    assert_string_equal(b.p, "\x1a\10\10\3\x12\1a\x1a\1.");
+    assert_false(matcher_message_read(STR("\10\4"), &m, &err));
+    assert_string_equal(err.text, "invalid matcher type");
+    assert_false(matcher_message_read(STR("\10"), &m, &err));
+    assert_string_equal(err.text, "proto: illegal wireType or unexpected EOF");
+    assert_false(matcher_message_read(STR("\10\2\x1a\1("), &m, &err));
+    buf_deinit(&b);
+    matchers_deinit(&ms);
+}
+
+static void a_notice_is_of_the_last_text_alone(void **state)
+{
+    (void)state;
+    struct matcher_notice notice = { .disagreement = true, .classic_used = true };
+    struct matchers ms = parse(MATCHER_CLASSIC, "a=b c", &notice);
+    assert_false(notice.disagreement || notice.classic_used);
+    matchers_deinit(&ms);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -182,6 +235,9 @@ int main(void)
         cmocka_unit_test(a_copy_outlives_its_source),
         cmocka_unit_test(order_is_name_value_operator),
         cmocka_unit_test(a_list_past_its_share_of_steps_matches_by_no_operator),
+        cmocka_unit_test(json_has_two_flags_for_the_operator),
+        cmocka_unit_test(a_message_is_read_back_and_its_dot_matches_a_newline),
+        cmocka_unit_test(a_notice_is_of_the_last_text_alone),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -50,11 +50,47 @@ static void a_set_holds_its_groups_in_order_of_source(void **state)
     target_set_release(NULL);
 }
 
+static void groups_differ_in_any_part(void **state)
+{
+    const struct label a = { STR("a"), STR("1") }, b = { STR("a"), STR("2") };
+    const struct labels ab[] = { { &a, 1 }, { &b, 1 } }, bb[] = { ab[1], ab[1] };
+    const struct target_group groups[] = {
+        { STR("s"), ab[0], ab, 2, 0 }, { STR("t"), ab[0], ab, 2, 0 }, { STR("s"), ab[1], ab, 2, 0 },
+        { STR("s"), ab[0], bb, 2, 0 }, { STR("s"), ab[0], ab, 1, 0 }, { STR("s"), { 0 }, NULL, 0, 0 },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(groups); i++) {
+        const struct target_group *copy = target_group_new(&groups[i]);
+        assert_true(target_group_eq(copy, copy));
+        for (size_t k = 0; k < ARRAY_LEN(groups); k++)
+            assert_int_equal(target_group_eq(copy, &groups[k]), i == k);
+        target_group_release(copy);
+    }
+    target_group_release(NULL);
+}
+
+static void a_name_that_is_the_same_slice_as_before_is_kept_once(void **state)
+{
+    const char *name = "abc";
+    const struct label first[] = { { { name, 1 }, STR("1") } }, second[] = { { { name, 1 }, STR("2") }, { { name, 2 }, STR("3") } },
+                       third[] = { { { name, 1 }, STR("4") }, { { name, 3 }, STR("5") } };
+    const struct labels targets[] = { { first, 1 }, { second, 2 }, { third, 2 } };
+    const struct target_group given = { .targets = targets, .targets_count = 3 }, *g = target_group_new(&given);
+    (void)state;
+    assert_true(target_group_eq(g, &given));
+    assert_ptr_not_equal(g->targets[0].v[0].name.p, name);
+    assert_ptr_equal(g->targets[1].v[0].name.p, g->targets[0].v[0].name.p);
+    assert_ptr_equal(g->targets[2].v[0].name.p, g->targets[0].v[0].name.p);
+    target_group_release(g);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_group_is_a_copy),
         cmocka_unit_test(a_set_holds_its_groups_in_order_of_source),
+        cmocka_unit_test(groups_differ_in_any_part),
+        cmocka_unit_test(a_name_that_is_the_same_slice_as_before_is_kept_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -260,6 +260,103 @@ static void no_zone_is_utc(void **state)
     assert_true(str_eq(zone_name(NULL), STR("UTC")));
 }
 
+static void a_file_that_contradicts_itself_is_refused(void **state)
+{
+    (void)state;
+    enum { HEADER = 44 + 10, TIMES = HEADER + 44, TYPES = TIMES + 3 * 9, NAMES = TYPES + 3 * 6 };
+    static const struct {
+        size_t at;
+        struct str bytes;
+        bool good;
+    } rows[] = {
+        { 3, STR_INIT("F"), false },
+        { HEADER + 3, STR_INIT("F"), false },
+        { HEADER + 39, STR_INIT("\0"), false },                     /* no types */
+        { TIMES + 20, STR_INIT("\x31\x5d\xd9\x10"), false },        /* the time before, again */
+        { TIMES + 20, STR_INIT("\x31\x5d\xd9\x11"), true },
+        { TIMES + 8, STR_INIT("\xff\xff\xff\xff\0\0\0\0"), false }, /* before the first */
+        { TYPES, STR_INIT("\x00\x09\x3a\x81"), false },             /* more than a week ahead */
+        { TYPES, STR_INIT("\xff\xf6\xc5\x7f"), false },             /* or behind */
+        { TYPES + 5, STR_INIT("\14"), true },
+        { TYPES + 5, STR_INIT("\15"), false }, /* a name behind the names */
+        { NAMES + 12, STR_INIT("x"), false },  /* or without an end */
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct buf b = { 0 };
+        struct err err = { 0 };
+        make(&b, &(struct shape){ berlin_times, berlin_types, 3, "CET-1" });
+        memcpy(b.p + rows[i].at, rows[i].bytes.p, rows[i].bytes.n);
+        struct zone *z = zone_parse(STR("x"), buf_view(&b), &err);
+        assert_string_equal(err.text, rows[i].good ? "" : "malformed time zone information");
+        assert_int_equal(z != NULL, rows[i].good);
+        zone_release(z);
+        buf_deinit(&b);
+    }
+}
+
+static void a_rule_counts_between_two_newlines_in_a_file_of_bounded_size(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *footer, *abbreviation;
+    } rows[] = { { "\nRULE-1\n", "RULE" }, { "\nRULE-1", "CET" }, { "RULE-1\n", "CET" } };
+    struct buf b = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        buf_reset(&b);
+        make(&b, &(struct shape){ berlin_times, berlin_types, 3, "" });
+        buf_truncate(&b, b.n - 2);
+        buf_c(&b, rows[i].footer);
+        buf_fill(&b, 'x', ZONE_BYTES_MAX - b.n);
+        struct zone *z = zone_parse(STR("x"), buf_view(&b), &(struct err){ 0 });
+        offset_is(z, 1720000000, 3600, rows[i].abbreviation);
+        zone_release(z);
+    }
+    buf_byte(&b, 'x');
+    assert_null(zone_parse(STR("x"), buf_view(&b), &(struct err){ 0 }));
+    buf_deinit(&b);
+}
+
+static void the_local_zone_is_what_tz_names_or_utc(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *tz, *path, *name;
+    } rows[] = {
+        { NULL, "/etc/localtime", "Local" }, { "/etc/localtime", "/etc/localtime", "Local" },
+        { ":/z", "/z", "/z" },               { "Z", ZONE_DIR "/Z", "Z" },
+        { "", ZONE_DIR "/", NULL },          { "UTC", ZONE_DIR "/UTC", NULL },
+        { "../z", ZONE_DIR "/../z", NULL },  { "Z", "/etc/localtime", NULL },
+    };
+    struct buf b = { 0 };
+    make(&b, &(struct shape){ berlin_times, berlin_types, 3, "" });
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct one_file one = { .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
+                                .path = str_c(rows[i].path), .bytes = buf_view(&b) };
+        struct zone *z = zone_load_local(&one.fs, rows[i].tz != NULL, str_c(rows[i].tz ? rows[i].tz : ""));
+        assert_true(rows[i].name ? str_eq(zone_name(z), str_c(rows[i].name)) : z == zone_utc());
+        zone_release(z);
+    }
+    buf_deinit(&b);
+}
+
+static void a_name_that_cannot_be_loaded_says_why(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        { "a..b", "time: invalid location name" },  { "/a", "time: invalid location name" }, { "\\a", "time: invalid location name" },
+        { "Z", "malformed time zone information" },
+    };
+    struct one_file one = { .fs = { .open = one_open, .close = one_close, .size = one_size, .read = one_read },
+                            .path = STR(ZONE_DIR "/Z"), .bytes = STR("text") };
+    struct err err = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_null(zone_load(&one.fs, str_c(rows[i][0]), NULL, &err));
+        assert_string_equal(err.text, rows[i][1]);
+    }
+    assert_ptr_equal(zone_load(&one.fs, STR("UTC"), NULL, &err), zone_utc());
+    assert_ptr_equal(zone_load(&one.fs, STR("Local"), NULL, &err), zone_retain(zone_utc()));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -272,6 +369,10 @@ int main(void)
         cmocka_unit_test(damaged_files_are_refused_at_every_length),
         cmocka_unit_test(names_are_looked_up_as_go_does),
         cmocka_unit_test(no_zone_is_utc),
+        cmocka_unit_test(a_file_that_contradicts_itself_is_refused),
+        cmocka_unit_test(a_rule_counts_between_two_newlines_in_a_file_of_bounded_size),
+        cmocka_unit_test(the_local_zone_is_what_tz_names_or_utc),
+        cmocka_unit_test(a_name_that_cannot_be_loaded_says_why),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

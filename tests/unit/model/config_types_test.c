@@ -1,0 +1,203 @@
+/* The values of this folder that configurations hold, from YAML to what they do, as text. Results and errors are the peers'.
+ *
+ *     load YAML [--mode=classic|utf8] [--no-zones]     an object with a field for each type; says what it is dumped as
+ *     within UNIX...                                   which of the loaded intervals contain each time
+ *     relabel YAML LABELS... [--legacy]                a list of rules on each set
+ *     matchers|matcher MODE TEXT...
+ *     size TEXT..., duration TEXT... */
+#include "lib/memfs.h"
+#include "lib/scenario_bytes.h"
+#include "model/duration.h"
+#include "model/interval_config.h"
+#include "model/relabel_config.h"
+#include "model/sizes.h"
+
+struct all {
+    int64_t duration, go_duration, size;
+    struct opt_i64 opt_duration, opt_size;
+    struct matchers matchers;
+    struct match_map match, match_re;
+    struct str validation;
+    struct str_map labels;
+    struct named_interval_config *intervals, *mute;
+    struct relabel_rule *rules;
+    size_t intervals_count, mute_count, rules_count;
+};
+
+static const struct bind all_fields[] = {
+    BIND_SCALAR(struct all, duration, "duration", "", &duration_scalar),
+    BIND_SCALAR(struct all, opt_duration, "opt_duration", "", &opt_duration_scalar),
+    BIND_SCALAR(struct all, go_duration, "go_duration", "", &go_duration_scalar),
+    BIND_SCALAR(struct all, size, "size", "", &size_scalar),
+    BIND_SCALAR(struct all, opt_size, "opt_size", "", &opt_size_scalar),
+    BIND_SCALAR(struct all, matchers, "matchers", "", &matchers_scalar),
+    BIND_SCALAR(struct all, match, "match", "", &match_scalar),
+    BIND_SCALAR(struct all, match_re, "match_re", "", &match_re_scalar),
+    BIND_SCALAR(struct all, validation, "validation", "", &name_validation_scalar),
+    BIND_STR_MAP(struct all, labels, "labels", ""),
+    BIND_LIST(struct all, intervals, "intervals", "", &named_interval_bind),
+    BIND_LIST(struct all, mute, "mute", "", &mute_named_interval_bind),
+    BIND_RELABEL(struct all, rules, "rules", ""),
+};
+
+static bool all_check(struct binding *b, void *object, struct err *err)
+{
+    struct all *a = object;
+    if (!config_label_set_check(&a->labels, err))
+        return false;
+    for (size_t i = 0; i < a->labels.n; i++)
+        if (!config_label_name_ok(b, a->labels.v[i].key))
+            return err_set(err, ERR_INVALID, "not a name in this mode");
+    return match_map_check(b, &a->match, err) && relabel_rules_check_null(a->rules, a->rules_count, "a null rule", err) &&
+           relabel_rules_finish(a->rules, a->rules_count, scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8, err);
+}
+
+static const struct bind_type all_bind = BIND_TYPE("main.plain", struct all, all_fields, .check = all_check);
+
+static struct {
+    struct memfs *fs;
+    struct yaml_doc doc;
+    struct binding binding;
+    struct all all;
+} w;
+
+static void begin(void)
+{
+    w.fs = memfs_new();
+    memfs_put(w.fs, STR(ZONE_DIR "/Etc/GMT-2"),
+              STR("TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0" "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1\0\0\0\2" "\0\0\34\40\0\0X\0"));
+}
+
+static void unload(void)
+{
+    bind_cleanups_run(w.binding.cleanups);
+    if (w.binding.arena)
+        yaml_doc_deinit(&w.doc);
+    w.binding = (struct binding){ 0 };
+    w.all = (struct all){ 0 };
+}
+
+static void end(void)
+{
+    unload();
+    memfs_free(w.fs);
+}
+
+static enum matcher_mode mode_of(struct str name)
+{
+    return str_eq(name, STR("classic")) ? MATCHER_CLASSIC : str_eq(name, STR("utf8")) ? MATCHER_UTF8 : MATCHER_FALLBACK;
+}
+
+static bool read_all(struct str yaml)
+{
+    const struct config_env env = { mode_of(scenario_option("mode")), scenario_has("no-zones") ? NULL : memfs_fs(w.fs), NULL };
+    struct err err = { 0 };
+    struct notices notices;
+    unload();
+    notices_init(&notices);
+    assert_true(yaml_parse(&w.doc, yaml, &err));
+    w.binding = (struct binding){ .arena = scenario_arena(), .notices = &notices, .env = scenario_has("no-env") ? NULL : &env };
+    bool ok = bind_document(&w.binding, &all_bind, w.doc.root, &w.all, &err);
+    if (!ok)
+        scenario_say("%s", err.text);
+    for (size_t i = 0; i < notices.n; i++)
+        for (size_t k = 0; notices.v[i].kind == NOTICE_WARNING && k < notices.v[i].fields_count; k++)
+            scenario_say("%.24s: %s=%.*s", notices.v[i].text.p, notices.v[i].fields[k].key, STR_ARG(notices.v[i].fields[k].value));
+    notices_deinit(&notices);
+    return ok;
+}
+
+static void load(void)
+{
+    struct buf b = { 0 };
+    if (!read_all(scenario_bytes(1)))
+        return;
+    struct yaml_emitter *e = yaml_emitter_new(&b);
+    bind_emit(e, &all_bind, &w.all);
+    yaml_emit_finish(e);
+    yaml_emitter_free(e);
+    buf_truncate(&b, b.n - 1);
+    const struct matchers *const lists[] = { &w.all.match.matchers, &w.all.match_re.matchers };
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++)
+        if (lists[i]->n) {
+            buf_byte(&b, '\n');
+            matchers_write(&b, lists[i]);
+        }
+    scenario_say_take(&b);
+}
+
+static void within(void)
+{
+    for (size_t i = 1; scenario_word(i).n; i++) {
+        struct wire_time t;
+        int32_t offset_s;
+        struct buf b = { 0 };
+        assert_true(rfc3339_parse(scenario_word(i), &t, &offset_s));
+        buf_c(&b, "in:");
+        for (const struct named_interval_config *c = w.all.intervals; c < w.all.intervals + w.all.intervals_count; c++)
+            for (size_t k = 0; k < c->intervals_count; k++)
+                if (time_interval_contains(&c->compiled[k], t.s))
+                    buf_printf(&b, " %.*s/%zu", STR_ARG(c->name), k);
+        scenario_say_take(&b);
+    }
+}
+
+static void relabel(void)
+{
+    if (!read_all(arena_printf(scenario_arena(), "rules: [%.*s]", STR_ARG(scenario_bytes(1)))))
+        return;
+    for (size_t i = 2; scenario_word(i).n; i++) {
+        struct labels out;
+        struct buf b = { 0 };
+        if (relabel_apply(w.all.rules, w.all.rules_count, scenario_labels(scenario_bytes(i)), scenario_arena(), &out))
+            labels_write_prometheus(&b, out);
+        else
+            buf_c(&b, "dropped");
+        scenario_say_take(&b);
+    }
+}
+
+static void matchers(void)
+{
+    enum matcher_mode mode = mode_of(scenario_word(1));
+    for (size_t i = 2; scenario_bytes(i).p; i++) {
+        struct matcher one;
+        struct matchers ms = { &one, 1 };
+        struct err err = { 0 };
+        struct buf b = { 0 };
+        bool ok = str_eq(scenario_word(0), STR("matcher")) ? matcher_parse(scenario_arena(), mode, scenario_bytes(i), &one, NULL, &err)
+                                                           : matchers_parse(scenario_arena(), mode, scenario_bytes(i), &ms, NULL, &err);
+        assert_int_equal(err.code, ok ? ERR_NONE : ERR_INVALID);
+        if (ok)
+            matchers_write(&b, &ms);
+        buf_c(&b, err.text);
+        scenario_say_take(&b);
+        matchers_deinit(&ms);
+    }
+}
+
+static void quantities(void)
+{
+    bool size = str_eq(scenario_word(0), STR("size"));
+    for (size_t i = 1; scenario_word(i).n; i++) {
+        int64_t v = 1;
+        struct err err = { 0 };
+        struct buf b = { 0 };
+        if ((size ? size_parse : duration_parse_signed)(scenario_bytes(i), &v, &err)) {
+            buf_printf(&b, "%lld ", (long long)v);
+            (size ? size_write : duration_write)(&b, v);
+        }
+        buf_c(&b, err.text);
+        scenario_say_take(&b);
+    }
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "load", load },        { "within", within },   { "relabel", relabel },     { "matchers", matchers },
+        { "matcher", matchers }, { "size", quantities }, { "duration", quantities }, { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/model/config.scn", "tests/unit/model/relabel.scn", "tests/unit/model/matchers.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}

@@ -1,0 +1,149 @@
+/* Layouts and zones, as text. Results and errors are those of Go 1.26.
+ *
+ *     zone RULE --types=NAME:OFFSET[:dst],... --times=UNIX:TYPE,... [--v1]     the zone from here on, made of TZif bytes
+ *     format LAYOUT UNIX.NS[:OFFSET[:NAME]]...
+ *     parse LAYOUT TEXT...
+ *     changes FROM UNTIL     what holds at FROM, and each second before UNTIL at which that changes */
+#include "base/num.h"
+#include "lib/scenario_bytes.h"
+#include "model/gotime.h"
+
+static struct zone *zone;
+
+static void begin(void)
+{
+    zone = NULL;
+}
+
+static void end(void)
+{
+    zone_release(zone);
+}
+
+static int64_t cut_number(struct str *s, char separator)
+{
+    struct str one = STR_EMPTY;
+    int64_t v = 0;
+    assert_true(str_split(s, separator, &one) && num_parse_i64(one, 10, &v));
+    return v;
+}
+
+/* With one leap second and with the indicators, which are only to be skipped. */
+static void write_part(struct buf *out, bool wide)
+{
+    struct buf times = { 0 }, time_types = { 0 }, types = { 0 }, names = { 0 };
+    struct str one, name;
+    for (struct str rest = scenario_option("times"); rest.n && str_split(&rest, ',', &one);) {
+        uint64_t at = (uint64_t)cut_number(&one, ':');
+        if (wide)
+            buf_be32(&times, (uint32_t)(at >> 32));
+        buf_be32(&times, (uint32_t)at);
+        buf_byte(&time_types, (char)cut_number(&one, ':'));
+    }
+    for (struct str rest = scenario_has("types") ? scenario_option("types") : STR("NONE:7"); str_split(&rest, ',', &one);) {
+        assert_true(str_split(&one, ':', &name));
+        buf_be32(&types, (uint32_t)cut_number(&one, ':'));
+        buf_byte(&types, one.n > 0);
+        buf_byte(&types, (char)names.n);
+        buf_printf(&names, "%.*s%c", STR_ARG(name), 0);
+    }
+    const size_t counts[] = { types.n / 6, types.n / 6, 1, time_types.n, types.n / 6, names.n };
+    buf_printf(out, "TZif%c", scenario_has("v1") ? 0 : '2');
+    buf_fill(out, 0, 15);
+    for (size_t i = 0; i < ARRAY_LEN(counts); i++)
+        buf_be32(out, (uint32_t)counts[i]);
+    buf_str(out, arena_str_take(scenario_arena(), &times));
+    buf_str(out, arena_str_take(scenario_arena(), &time_types));
+    buf_str(out, arena_str_take(scenario_arena(), &types));
+    buf_str(out, arena_str_take(scenario_arena(), &names));
+    buf_fill(out, 0, (wide ? 12 : 8) + counts[0] + counts[1]);
+}
+
+static void make_zone(void)
+{
+    struct buf tzif = { 0 };
+    struct err err = { 0 };
+    write_part(&tzif, false);
+    if (!scenario_has("v1")) {
+        write_part(&tzif, true);
+        buf_printf(&tzif, "\n%.*s\n", STR_ARG(scenario_word(1)));
+    }
+    zone_release(zone);
+    zone = zone_parse(STR("Test"), buf_view(&tzif), &err);
+    if (!zone)
+        scenario_say("%s", err.text);
+    buf_deinit(&tzif);
+}
+
+static void format(void)
+{
+    for (size_t i = 2; scenario_word(i).n; i++) {
+        struct str rest = scenario_word(i);
+        struct go_time t = { .t.s = cut_number(&rest, '.'), .zone = zone };
+        struct buf b = { 0 };
+        t.t.ns = (int32_t)cut_number(&rest, ':');
+        t.fixed = rest.n > 0;
+        t.offset_s = t.fixed ? (int32_t)cut_number(&rest, ':') : 0;
+        t.abbreviation = rest;
+        go_time_format(&b, scenario_bytes(1), &t);
+        scenario_say_take(&b);
+    }
+}
+
+static void parse(void)
+{
+    for (size_t i = 2; scenario_word(i).n; i++) {
+        struct str text = scenario_bytes(i);
+        struct go_time t;
+        struct err err = { 0 };
+        struct buf b = { 0 };
+        char *exact = memcpy(test_malloc(text.n + 1), text.p, text.n);
+        exact[text.n] = '0'; /* what is read past the end makes a difference */
+        if (go_time_parse(scenario_bytes(1), str_of(exact, text.n), zone, &t, &err)) {
+            go_time_format(&b, STR("2006-01-02 15:04:05.999999999 -07:00:00 MST"), &t);
+            buf_c(&b, zone && t.zone == zone && !t.fixed ? ", in the zone" : "");
+        } else {
+            buf_str(&b, str_from(err_text(&err), strlen("parsing time ")));
+        }
+        scenario_say_take(&b);
+        test_free(exact);
+    }
+}
+
+static struct str holding_at(int64_t unix_s)
+{
+    struct zone_offset o;
+    zone_at(zone, unix_s, &o);
+    return arena_printf(scenario_arena(), "%.*s %d%s", STR_ARG(o.abbreviation), o.offset_s, o.dst ? " dst" : "");
+}
+
+/* Goes in fifty strides, and halves one in which something has changed. */
+static void changes(void)
+{
+    int64_t at = (int64_t)scenario_f64(scenario_word(1)), until = (int64_t)scenario_f64(scenario_word(2)), stride = (until - at) / 50 + 1;
+    struct str now = holding_at(at);
+    struct buf b = { 0 };
+    buf_str(&b, now);
+    while (at < until) {
+        int64_t next = at + stride;
+        bool changed = !str_eq(holding_at(next), now);
+        while (changed && next - at > 1) {
+            int64_t middle = at + (next - at) / 2;
+            *(str_eq(holding_at(middle), now) ? &at : &next) = middle;
+        }
+        at = next;
+        now = holding_at(at);
+        if (changed) {
+            go_time_format(&b, STR(", 2006-01-02 15:04:05 "), &(struct go_time){ .t = { at, 0 } });
+            buf_str(&b, now);
+        }
+    }
+    scenario_say_take(&b);
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = { { "zone", make_zone }, { "format", format }, { "parse", parse }, { "changes", changes }, { 0 } };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs },
+                         (const char *[]){ "tests/unit/model/gotime.scn", "tests/unit/model/timezone.scn", NULL });
+}
