@@ -233,7 +233,7 @@ static bool typed_constant(struct exec *x, char type, const struct node *n, stru
     bool number = n->kind == NODE_NUMBER;
     switch (type) {
     case 'b':
-        *out = tval_bool(n->u.b);
+        *out = tval_bool(n->kind == NODE_BOOL && n->u.b);
         return n->kind == NODE_BOOL || fail_expected(x, "bool", n);
     case 'i':
     case 'd':
