@@ -173,6 +173,44 @@ static void times_and_durations_are_compared_rounded_and_counted(void **state)
     CHECK_TEXTS(rows, &run);
 }
 
+static void without_hooks_there_are_no_queries_and_local_time_is_utc(void **state)
+{
+    (void)state;
+    static const struct template_run bare;
+    static const struct rendering no_query = { "{{ query \"x\" }}", NULL, "error calling query: queries are not possible here" };
+    static const struct rendering local = { "{{ tz \"Local\" now }}", "1970-01-01 00:00:00 +0000 UTC", NULL };
+    check_rendering(TEMPLATE_PROMETHEUS, false, &bare, &no_query);
+    check_rendering(TEMPLATE_ALERTMANAGER, false, &bare, &local);
+}
+
+static void seconds_that_no_duration_holds_are_refused(void **state)
+{
+    (void)state;
+    static const struct rendering rows[] = {
+        { "{{ toDuration 9223372036.854775808 }}", NULL, "cannot be represented as a nanoseconds duration since it overflows int64" },
+        { "{{ toDuration \"NaN\" }}", NULL, "value is NaN or Inf" },
+        { "{{ humanizeDuration 1e19 }}", "106751991167300d 15h 30m 7s", NULL },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        check_rendering(TEMPLATE_PROMETHEUS, false, &run, &rows[i]);
+}
+
+static void write_name(void *arg, struct str name)
+{
+    buf_printf(arg, "%.*s ", STR_ARG(name));
+}
+
+static void a_flavour_lists_what_it_adds(void **state)
+{
+    (void)state;
+    struct buf names = { 0 };
+    template_list_functions(TEMPLATE_ALERTMANAGER, write_name, &names);
+    assert_string_equal(names.p, "base64decode base64encode join match reReplaceAll safeHtml safeUrl stringSlice title toLower toUpper "
+                                 "trimSpace urlUnescape append dict list routeLabels toJson date mustToDate now since toDate tz "
+                                 "humanizeDuration ");
+    buf_deinit(&names);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -185,6 +223,9 @@ int main(void)
         cmocka_unit_test(flavours_do_not_share_each_others_functions),
         cmocka_unit_test(what_a_loop_gathers_is_kept_once),
         cmocka_unit_test(times_and_durations_are_compared_rounded_and_counted),
+        cmocka_unit_test(without_hooks_there_are_no_queries_and_local_time_is_utc),
+        cmocka_unit_test(seconds_that_no_duration_holds_are_refused),
+        cmocka_unit_test(a_flavour_lists_what_it_adds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

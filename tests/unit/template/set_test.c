@@ -5,7 +5,10 @@
 #include <cmocka.h>
 
 #include "lib/alloc_count.h"
+#include "regex/effort.h"
 #include "template/template.h"
+
+#include <stdio.h>
 
 struct fixture {
     struct template_set *set;
@@ -239,6 +242,339 @@ static void expressions_made_in_a_loop_do_not_pile_up(void **state)
     end(&f);
 }
 
+static void says(struct fixture *f, const struct template_run *run, bool html, const char *text, enum err_code code, const char *want)
+{
+    buf_reset(&f->out);
+    f->err = (struct err){ 0 };
+    bool ok = (html ? template_render_html : template_render_text)(f->r, run, str_c(text), &f->out, &f->err);
+    if (f->err.code != code || ok != (code == ERR_NONE) || !(ok ? str_eq(buf_view(&f->out), str_c(want)) : str_ends(err_text(&f->err), str_c(want))))
+        fail_msg("%.200s: %.200s", text, ok ? f->out.p : f->err.text);
+}
+
+/* `middle` inside n of open and close; valid until the next call with b. */
+static const char *nested(struct buf *b, int n, const char *open, const char *middle, const char *close)
+{
+    buf_reset(b);
+    for (int i = 0; i <= 2 * n; i++)
+        buf_c(b, i < n ? open : i == n ? middle : close);
+    return b->p;
+}
+
+static void a_step_is_a_node_a_command_a_round_or_a_piece_of_a_long_result(void **state)
+{
+    static const struct {
+        const char *text;
+        uint64_t steps;
+    } rows[] = {
+        { "a{{ 1 }}b", 3 + 1 },
+        { "{{ 1 | print (print) }}", 1 + 3 },
+        { "{{ range 3 }}a{{ end }}", 2 + 3 * 2 },
+        { "{{ range 300 }}{{ end }}", 2 + 300 },
+        { "{{ $x := printf \"%1023d\" 1 }}{{ 1 }}", 4 },
+        { "{{ $x := printf \"%1024d\" 1 }}{{ 1 }}", 4 + 8 },
+        { "{{ $x := printf \"%128000d\" 1 }}{{ 1 }}", 4 + 1000 },
+    };
+    struct fixture f;
+    (void)state;
+    begin(&f, "");
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_true(render(&f, &(struct template_run){ .steps_max = rows[i].steps }, rows[i].text));
+        says(&f, &(struct template_run){ .steps_max = rows[i].steps - 1 }, false, rows[i].text, ERR_LIMIT, "the template takes too many steps");
+    }
+    says(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT, "template: : the template takes too many steps");
+    end(&f);
+}
+
+struct ledger {
+    uint64_t told[8];
+    size_t n, refuse_at, compilations;
+};
+
+static bool note(void *arg, uint64_t steps, struct err *err)
+{
+    struct ledger *l = arg;
+    l->compilations += steps >= 4096;
+    l->told[l->n++ % ARRAY_LEN(l->told)] = steps;
+    return l->n != l->refuse_at || err_set(err, ERR_CANCELLED, "enough");
+}
+
+static void the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time(void **state)
+{
+    struct fixture f;
+    struct ledger l;
+    char subject[640];
+    struct regex *re = regex_compile(STR("\\pL{2}x"), 0, &(struct err){ 0 });
+    const uint64_t search = regex_steps(re, sizeof subject) / 32, compilation = 16 * regex_effort(re);
+    const struct {
+        const char *text;
+        uint64_t told[4];
+    } rows[] = {
+        { "{{ range 900 }}{{ end }}", { 256, 256, 256 } },
+        { "{{ match `\\pL{2}x` . }}", { 2 + 4096, compilation, search } },
+        { "{{ reReplaceAll `\\pL{2}x` `` . }}", { 2 + 4096, compilation, search * (1 + sizeof subject / 64) } },
+    };
+    const struct template_run run = { .data = tval_str(str_of(memset(subject, 'a', sizeof subject), sizeof subject)),
+                                      .hooks = &(struct template_hooks){ .arg = &l, .spend = note }, .steps_max = 1023 };
+    (void)state;
+    regex_release(re);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        for (size_t refuse_at = 0; refuse_at <= 3; refuse_at++) {
+            l = (struct ledger){ .refuse_at = refuse_at };
+            begin(&f, "");
+            assert_int_equal(render(&f, &run, rows[i].text), refuse_at == 0);
+            assert_int_equal(l.n, refuse_at ? refuse_at : 3);
+            assert_memory_equal(l.told, rows[i].told, l.n * sizeof *l.told);
+            assert_true(!refuse_at || (f.err.code == ERR_CANCELLED && str_ends(err_text(&f.err), STR(": enough"))));
+            end(&f);
+        }
+}
+
+static void an_expression_is_compiled_once_until_there_are_too_many(void **state)
+{
+    struct fixture f;
+    struct ledger l = { 0 };
+    const struct template_run run = { .hooks = &(struct template_hooks){ .arg = &l, .spend = note } };
+    (void)state;
+    begin(&f, "");
+    assert_true(render(&f, &run, "{{ range 2 }}{{ range 256 }}{{ match (print .) `` }}{{ end }}{{ end }}"));
+    assert_int_equal(l.compilations, 256);
+    assert_true(render(&f, &run, "{{ match `x` `` }}{{ match `0` `` }}{{ match `x` `` }}"));
+    assert_int_equal(l.compilations, 258);
+    end(&f);
+}
+
+static void memory_counts_from_where_the_callers_arena_was(void **state)
+{
+    struct fixture f;
+    struct arena a;
+    struct template_run run = { .arena = &a };
+    (void)state;
+    begin(&f, "");
+    arena_init(&a, ARENA_NO_LIMIT);
+    says(&f, &run, false, "{{ list 1 2 }}", ERR_NONE, "[1 2]");
+    run.memory_bytes_max = a.used_bytes;
+    assert_true(a.used_bytes > 0);
+    says(&f, &run, false, "{{ list 1 2 }}", ERR_NONE, "[1 2]");
+    run.memory_bytes_max--;
+    says(&f, &run, false, "{{ list 1 2 }}", ERR_LIMIT, "the template takes too much memory");
+    arena_deinit(&a);
+    end(&f);
+}
+
+static void the_last_eight_long_results_are_shared(void **state)
+{
+    static const struct {
+        const char *order;
+        size_t copies;
+    } rows[] = { { "aa", 1 }, { "abab", 2 }, { "abcdefghabcdefgh", 8 }, { "abcdefghia", 10 }, { "abcdefghaiacdefgh", 9 }, { "abcdefghdabcefgh", 8 } };
+    struct fixture f;
+    (void)state;
+    begin(&f, "");
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct arena a;
+        arena_init(&a, ARENA_NO_LIMIT);
+        says(&f, &(struct template_run){ .arena = &a, .data = tval_str(str_c(rows[i].order)) }, false,
+             "{{ range len . }}{{ $s := index $ . | printf `%1024c` }}{{ if ne (index $s 1023) (index $ .) }}!{{ end }}{{ end }}", ERR_NONE, "");
+        assert_int_equal(a.used_bytes / 1024, rows[i].copies);
+        arena_deinit(&a);
+    }
+    end(&f);
+}
+
+static void one_result_takes_a_quarter_of_the_memory_at_most(void **state)
+{
+    static const char *const texts[] = {
+        "{{ printf `%401d` 1 }}", "{{ printf `%q` . }}", "{{ printf `%+q` . }}", "{{ html . }}",   "{{ js . }}",
+        "{{ title . }}",          "{{ toUpper . }}",     "{{ toJson . }}",       "{{ toJson (list . 1) }}",
+        "{{ append nil 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 }}",
+    };
+    static const char *const pages[] = { "{{ list . }}", "<a b='{{ list . }}'>", "<title>{{ list . }}</title>", "<script>{{ . }}</script>" };
+    struct fixture f;
+    char long_text[401];
+    const struct template_run run = { .data = tval_str(str_of(memset(long_text, 'a', sizeof long_text), sizeof long_text)),
+                                      .memory_bytes_max = 1600 };
+    (void)state;
+    begin(&f, "");
+    says(&f, &run, false, "{{ printf `%400d` 1 | len }}", ERR_NONE, "400");
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        says(&f, &run, false, texts[i], ERR_LIMIT, "the result is too large");
+    for (size_t i = 0; i < ARRAY_LEN(pages); i++)
+        says(&f, &run, true, pages[i], ERR_LIMIT, "the result is too large");
+    end(&f);
+}
+
+static void output_ends_at_the_tighter_of_two_bounds(void **state)
+{
+    struct fixture f;
+    const struct template_run run = { .output_bytes_max = 4 };
+    (void)state;
+    begin(&f, "");
+    for (size_t limit = 3; limit <= 5; limit++) {
+        f.out.limit_bytes = limit;
+        says(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT, "at <{{12345}}>: the output is too large");
+        assert_int_equal(f.out.overflow, limit <= 4);
+        assert_int_equal(f.out.limit_bytes, limit);
+    }
+    says(&f, &run, false, "12345{{ 1 }}", ERR_LIMIT, "at <1>: the output is too large");
+    says(&f, &run, false, "12345", ERR_LIMIT, "the output is too large");
+    f.out.overflow = true;
+    assert_true(template_render_text(f.r, &run, STR_EMPTY, &f.out, &f.err));
+    assert_false(template_render_text(f.r, &run, STR("a"), &f.out, &f.err));
+    assert_true(f.out.overflow);
+    end(&f);
+}
+
+static void values_nest_as_deep_as_printers_follow(void **state)
+{
+    struct fixture f;
+    struct buf want = { 0 };
+    (void)state;
+    begin(&f, "");
+#define DEEP(n, action) "{{ $l := 1 }}{{ range " #n " }}{{ $l = list $l }}{{ end }}{{ " action " $l }}"
+    says(&f, &(struct template_run){ 0 }, false, DEEP(63, "print"), ERR_NONE, nested(&want, 63, "[", "1", "]"));
+    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "print"), ERR_LIMIT, "the result is too large");
+    says(&f, &(struct template_run){ 0 }, false, DEEP(64, "toJson"), ERR_NONE, nested(&want, 64, "[", "1", "]"));
+    says(&f, &(struct template_run){ 0 }, false, DEEP(65, "toJson"), ERR_LIMIT, "json: value nested too deeply");
+#undef DEEP
+    buf_deinit(&want);
+    end(&f);
+}
+
+static void depth_is_of_what_is_open_and_not_of_what_was(void **state)
+{
+    struct fixture f;
+    struct buf text = { 0 };
+    const struct template_run run = { 0 };
+    (void)state;
+    begin(&f, "{{ define `r` }}{{ template `r` }}{{ end }}{{ define `p` }}{{ template `p` ((((((((((((1)))))))))))) }}{{ end }}");
+    says(&f, &run, true, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if (1) }}{{ end }}", "a", "{{ define `t` }}{{ end }}"), ERR_NONE, "a");
+    says(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ if 1 }}", "", "{{ end }}"), ERR_LIMIT, ":1: max expression depth exceeded");
+    says(&f, &run, false, nested(&text, TEMPLATE_DEPTH_MAX + 1, "{{ block `t` 1 }}", "", "{{ end }}"), ERR_LIMIT, "max expression depth exceeded");
+    says(&f, &run, false, "{{ template `r` }}", ERR_LIMIT, ")");
+    assert_non_null(strstr(f.err.text, ": exceeded maximum template depth ("));
+    says(&f, &run, false, "{{ template `p` }}", ERR_LIMIT, ")");
+    buf_reset(&text);
+    for (int i = 0; i <= TEMPLATE_DEPTH_MAX; i++)
+        buf_printf(&text, "{{ define `%d` }}{{ template `%d` }}{{ end }}", i, i + 1);
+    buf_c(&text, "{{ template `0` }}");
+    says(&f, &run, true, text.p, ERR_INVALID, " too deeply");
+    buf_deinit(&text);
+    end(&f);
+}
+
+static void the_escaper_bounds_its_work_and_the_literals_of_a_script(void **state)
+{
+    struct fixture f;
+    struct buf text = { 0 }, literals = { 0 };
+    const struct template_run run = { 0 };
+    (void)state;
+    begin(&f, "");
+    nested(&text, 18500, "<a>", "", "");
+    says(&f, &run, true, text.p, ERR_NONE, text.p);
+    says(&f, &run, true, nested(&text, 19200, "<a>", "{{ 1 }}", ""), ERR_INVALID, "html/template: the template is too complex to be escaped");
+    for (int n = 8; n <= 9; n++) {
+        buf_reset(&text);
+        buf_printf(&text, "<script>%s</script>", nested(&literals, n, "`${", "1", "}`"));
+        says(&f, &run, true, text.p, n == 8 ? ERR_NONE : ERR_INVALID,
+             n == 8 ? text.p : "JS template literals nested too deeply: \"${1}`}`}`}`}`}`}`}`}`</script>\"");
+    }
+    buf_deinit(&text);
+    buf_deinit(&literals);
+    end(&f);
+}
+
+static void a_text_has_a_greatest_length(void **state)
+{
+    struct fixture f;
+    struct buf text = { 0 };
+    (void)state;
+    begin(&f, "");
+    buf_fill(&text, 'a', TEMPLATE_TEXT_BYTES_MAX);
+    assert_true(template_check(buf_view(&text), &f.err));
+    buf_byte(&text, 'a');
+    assert_false(template_check(buf_view(&text), &f.err));
+    assert_false(template_set_parse(f.set, STR("long"), buf_view(&text), &f.err));
+    says(&f, &(struct template_run){ 0 }, false, text.p, ERR_LIMIT, "template: the text is too long");
+    buf_deinit(&text);
+    end(&f);
+}
+
+static void one_text_is_compiled_for_each_name_and_each_engine(void **state)
+{
+    struct fixture f;
+    char name[] = "ab", text[] = "{{ `<` }}";
+    (void)state;
+    begin(&f, "");
+    says(&f, &(struct template_run){ .name = str_c(name) }, false, text, ERR_NONE, "<");
+    name[0] = text[4] = '>';
+    says(&f, &(struct template_run){ .name = STR("ab") }, false, "{{ `<` }}", ERR_NONE, "<");
+    says(&f, &(struct template_run){ .name = STR("ab") }, true, "{{ `<` }}", ERR_NONE, "&lt;");
+    says(&f, &(struct template_run){ .name = STR("a") }, false, "b{{ `<` }}", ERR_NONE, "b<");
+    says(&f, &(struct template_run){ .name = STR("a") }, false, "{{ nil }}", ERR_INVALID, "a:1:3: executing \"a\" at <nil>: nil is not a command");
+    says(&f, &(struct template_run){ .name = STR("b") }, false, "{{ nil }}", ERR_INVALID, "b:1:3: executing \"b\" at <nil>: nil is not a command");
+    says(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID, "html/template:b: expected space, attr name, or end of tag, but got \"=\"");
+    says(&f, &(struct template_run){ .name = STR("x.tmpl"), .data = tval_bool(true) }, false,
+         "a{{ if . }}{{ template `x.tmpl` false }}{{ end }}", ERR_NONE, "aa");
+    says(&f, &(struct template_run){ 0 }, false, "\n\n{{ end }}", ERR_INVALID, "unexpected {{end}}");
+    assert_int_equal(f.err.line, 3);
+    end(&f);
+}
+
+static bool is_compiled(struct fixture *f, const char *text)
+{
+    uint64_t before = alloc_count();
+    assert_true(render(f, &(struct template_run){ 0 }, text));
+    return alloc_count() == before;
+}
+
+static void a_renderer_forgets_its_texts_when_they_are_too_many(void **state)
+{
+    struct fixture f;
+    char text[16];
+    (void)state;
+    begin(&f, "{{ define `a` }}1{{ end }}");
+    for (int i = 1; i <= 4096; i++) {
+        snprintf(text, sizeof text, "%d", i);
+        says(&f, &(struct template_run){ 0 }, i == 2, text, ERR_NONE, text);
+    }
+    assert_true(is_compiled(&f, "1"));
+    assert_false(is_compiled(&f, "0"));
+    assert_false(is_compiled(&f, "1"));
+    assert_true(is_compiled(&f, "1"));
+    end(&f);
+}
+
+static struct zone *count_zones(void *arg, struct str name)
+{
+    (void)name;
+    ++*(int *)arg;
+    return NULL;
+}
+
+static void a_route_label_is_rendered_once_and_as_what_asks_for_it(void **state)
+{
+    static const struct label raw[] = {
+        { STR_INIT("a"), STR_INIT("{{ routeLabels `b` }}") }, { STR_INIT("b"), STR_INIT("{{ routeLabels `b` }}") },
+        { STR_INIT("empty"), STR_INIT("") },                  { STR_INIT("tag"), STR_INIT("{{ `<` }}{{ $x := now }}") },
+        { STR_INIT("wrong"), STR_INIT("a{{ end }}") },
+    };
+    struct fixture f;
+    int asked = 0;
+    struct template_hooks hooks = { .arg = &asked, .zone = count_zones, .route_labels = { raw, ARRAY_LEN(raw) } };
+    const struct template_run run = { .hooks = &hooks };
+    (void)state;
+    begin(&f, "");
+    says(&f, &run, false, "{{ $x := 1 }}{{ range 9 }}{{ routeLabels `tag` }}{{ routeLabels `empty` }}{{ end }}{{ $x }}", ERR_NONE, "<<<<<<<<<1");
+    assert_int_equal(asked, 1);
+    says(&f, &run, true, "{{ routeLabels `tag` }}", ERR_NONE, "&amp;lt;");
+    says(&f, &run, false, "{{ routeLabels `a` }}", ERR_INVALID, "route label cycle detected: b -> b");
+    says(&f, &run, false, "{{ routeLabels `wrong` }}", ERR_INVALID, "error calling routeLabels: template: :1: unexpected {{end}}");
+    says(&f, &run, false, "{{ routeLabels `none` | printf `%q` }}", ERR_NONE, "\"\"");
+    end(&f);
+    template_renderer_free(NULL);
+    template_set_release(NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -254,6 +590,20 @@ int main(void)
         cmocka_unit_test(checks_know_the_engines_own_functions_only),
         cmocka_unit_test(warm_renderings_stay_off_the_heap),
         cmocka_unit_test(expressions_made_in_a_loop_do_not_pile_up),
+        cmocka_unit_test(a_step_is_a_node_a_command_a_round_or_a_piece_of_a_long_result),
+        cmocka_unit_test(the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time),
+        cmocka_unit_test(an_expression_is_compiled_once_until_there_are_too_many),
+        cmocka_unit_test(memory_counts_from_where_the_callers_arena_was),
+        cmocka_unit_test(the_last_eight_long_results_are_shared),
+        cmocka_unit_test(one_result_takes_a_quarter_of_the_memory_at_most),
+        cmocka_unit_test(output_ends_at_the_tighter_of_two_bounds),
+        cmocka_unit_test(values_nest_as_deep_as_printers_follow),
+        cmocka_unit_test(depth_is_of_what_is_open_and_not_of_what_was),
+        cmocka_unit_test(the_escaper_bounds_its_work_and_the_literals_of_a_script),
+        cmocka_unit_test(a_text_has_a_greatest_length),
+        cmocka_unit_test(one_text_is_compiled_for_each_name_and_each_engine),
+        cmocka_unit_test(a_renderer_forgets_its_texts_when_they_are_too_many),
+        cmocka_unit_test(a_route_label_is_rendered_once_and_as_what_asks_for_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
