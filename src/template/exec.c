@@ -205,7 +205,6 @@ static bool ideal_constant(struct exec *x, const struct node *n, struct tval *ou
 {
     const struct node_number *c = &n->u.number.n;
     struct str text = n->u.number.text;
-    x->at = n;
     if (c->is_complex) {
         *out = (struct tval){ .kind = TVAL_COMPLEX, .v.c = { c->re, c->f } };
         return true;
@@ -252,7 +251,6 @@ static bool typed_constant(struct exec *x, char type, const struct node *n, stru
 
 static bool constant(struct exec *x, char type, const struct node *n, struct tval *out)
 {
-    x->at = n;
     if (type != 'a')
         return typed_constant(x, type, n, out);
     if (n->kind == NODE_BOOL)
@@ -749,7 +747,6 @@ NOINLINE static enum flow walk_range(struct exec *x, const struct tval *dot, con
 {
     size_t mark = x->vars->n;
     struct tval v;
-    x->at = n;
     if (!eval_pipeline(x, dot, n->u.control.pipe, &v))
         return FLOW_FAIL;
     struct range r = { n, x->vars->n };
@@ -804,7 +801,6 @@ static bool run_tree(struct exec *x, const struct tree *tree, const struct tval 
 
 NOINLINE static enum flow walk_template(struct exec *x, const struct tval *dot, const struct node *n)
 {
-    x->at = n;
     const struct tree *tree = find_tree(x, n->u.tmpl.name);
     if (!tree) {
         fail(x, "template \"%.*s\" not defined", STR_ARG(n->u.tmpl.name));
@@ -866,17 +862,12 @@ static enum flow walk(struct exec *x, const struct tval *dot, const struct node 
     struct tval value;
     x->at = n;
     switch (n->kind) {
-    case NODE_TEXT:
-        buf_str(x->out, n->u.text);
-        return FLOW_NEXT;
     case NODE_ACTION:
         if (!eval_pipeline(x, dot, n->u.control.pipe, &value))
             return FLOW_FAIL;
         if (n->u.control.pipe->u.pipe.decl_count > 0)
             return FLOW_NEXT;
         return print_action(x, n, &value) ? FLOW_NEXT : FLOW_FAIL;
-    case NODE_LIST:
-        return walk_list(x, dot, n);
     case NODE_IF:
     case NODE_WITH:
         return walk_if_with(x, dot, n);
@@ -888,6 +879,8 @@ static enum flow walk(struct exec *x, const struct tval *dot, const struct node 
         return FLOW_BREAK;
     case NODE_CONTINUE:
         return FLOW_CONTINUE;
+    case NODE_TEXT:
+    case NODE_LIST:
     case NODE_PIPE:
     case NODE_COMMAND:
     case NODE_FIELD:
@@ -920,14 +913,9 @@ bool exec_tree(struct exec_shared *shared, const struct scope *scope, const stru
                struct err *err)
 {
     struct exec x = { .shared = shared, .scope = scope, .out = out, .err = err, .vars = shared->vars };
-    uint32_t depth = shared->budget.depth;
-    size_t vars = x.vars->n;
     x.call.arena = shared->arena;
     x.call.exec = &x;
-    bool ok = run_tree(&x, tree, &shared->run->data);
-    shared->budget.depth = depth;
-    x.vars->n = vars;
-    return ok;
+    return run_tree(&x, tree, &shared->run->data);
 }
 
 struct exec_shared *call_shared(const struct tval_call *c)

@@ -222,7 +222,6 @@ static struct token lex_text(struct lexer *l)
             l->inside_action = true;
             l->pos += trim ? 2 : 0;
             ignore(l);
-            l->paren_depth = 0;
             return t;
         }
         l->pos += 2 + (trim ? 2u : 0u);
@@ -234,19 +233,15 @@ static struct token lex_text(struct lexer *l)
 
 static struct token lex_space(struct lexer *l)
 {
-    size_t spaces = 0, size;
-    while (is_space(peek(l, &size))) {
+    size_t size;
+    while (is_space(peek(l, &size)))
         take(l);
-        spaces++;
-    }
     /* The last space may belong to a closing trim mark. */
     struct str s = str_from(l->input, l->pos - 1);
     if (has_right_trim(s) && str_starts(str_from(s, 2), STR("}}"))) {
         l->pos--;
         if (l->input.p[l->pos] == '\n')
             l->line--;
-        if (spaces == 1)
-            return right_delim(l);
     }
     return emit(l, TOKEN_SPACE);
 }

@@ -207,7 +207,6 @@ static bool parse_body(struct parser *p, struct str name, const char *context)
     if (!descend(p))
         return false;
     struct definition def = { .tree = tree_new(p, name, p->def->tree->parse_name) };
-    def.tree->text = p->def->tree->text;
     struct definition *outer = p->def;
     p->def = &def;
     push_var(p, STR("$"));
@@ -424,7 +423,6 @@ static struct node *parse_command(struct parser *p)
     struct token start = peek_solid(p);
     struct node *cmd = make(p, NODE_COMMAND, &start);
     for (;;) {
-        peek_solid(p);
         struct node *operand = parse_operand(p);
         if (p->failed)
             return NULL;
@@ -439,7 +437,7 @@ static struct node *parse_command(struct parser *p)
             return fail_token(p, &t, "operand");
         break;
     }
-    return cmd->u.list.n > 0 ? cmd : fail(p, "empty command");
+    return cmd;
 }
 
 /* ---- pipelines ---- */

@@ -390,10 +390,8 @@ static void format_double(struct fmt *f, double v, rune verb)
     if (f->space && num.p[0] == '+' && !f->plus)
         num.p[0] = ' ';
     if (num.p[1] == 'I' || num.p[1] == 'N') {
-        bool keep = f->plus || num.p[0] != '+';
-        if (num.p[1] == 'N' && !f->space && !f->plus)
-            keep = false;
-        pad_spaces(f, str_from(buf_view(&num), keep || num.p[1] == 'I' ? 0 : 1));
+        bool unsigned_nan = isnan(v) && !f->space && !f->plus;
+        pad_spaces(f, str_from(buf_view(&num), unsigned_nan));
     } else {
         if (f->sharp && verb != 'b')
             keep_zeros(&num, verb, prec);
@@ -701,7 +699,6 @@ static void parse_width(struct fmt *f, struct directive *d)
         if (f->width < 0) {
             f->width = -f->width;
             f->minus = true;
-            f->zero = false;
         }
         d->after_index = false;
         return;
@@ -720,11 +717,7 @@ static void parse_precision(struct fmt *f, struct directive *d)
         d->good_index = false;
     parse_index(d);
     if (at_star(d)) {
-        f->has_prec = int_argument(d, &f->prec);
-        if (f->prec < 0) {
-            f->prec = 0;
-            f->has_prec = false;
-        }
+        f->has_prec = int_argument(d, &f->prec) && f->prec >= 0;
         if (!f->has_prec)
             buf_c(f->out, "%!(BADPREC)");
         d->after_index = false;
@@ -760,8 +753,8 @@ static void print_argument(struct fmt *f, const struct tval *v, rune verb)
     print_value(f, v, verb, true);
 }
 
-/* One directive behind its '%'. False at the end of the format. */
-static bool format_directive(struct fmt *f, struct directive *d)
+/* One directive behind its '%'. */
+static void format_directive(struct fmt *f, struct directive *d)
 {
     clear_flags(f);
     d->good_index = true;
@@ -773,7 +766,7 @@ static bool format_directive(struct fmt *f, struct directive *d)
         parse_index(d);
     if (d->i >= d->format.n) {
         buf_c(f->out, "%!(NOVERB)");
-        return false;
+        return;
     }
     size_t size;
     rune verb = utf8_decode(str_from(d->format, d->i), &size);
@@ -787,7 +780,6 @@ static bool format_directive(struct fmt *f, struct directive *d)
     } else {
         print_argument(f, &d->args[d->arg++], verb);
     }
-    return true;
 }
 
 static void print_extra(struct fmt *f, const struct directive *d)
@@ -814,8 +806,7 @@ void format_printf(struct buf *out, struct str format, const struct tval *args, 
         if (d.i >= format.n)
             break;
         d.i++;
-        if (!format_directive(&f, &d))
-            break;
+        format_directive(&f, &d);
     }
     if (!d.reordered && d.arg < n)
         print_extra(&f, &d);
