@@ -1,6 +1,7 @@
 /* The values of this folder that configurations hold, from YAML to what they do, as text. Results and errors are the peers'.
  *
  *     load YAML [--mode=classic|utf8] [--no-zones]     an object with a field for each type; says what it is dumped as
+ *               [--no-env] [--line]                    without a config_env; with the line of its error
  *     within UNIX...                                   which of the loaded intervals contain each time
  *     relabel YAML LABELS... [--legacy]                a list of rules on each set
  *     matchers|matcher MODE TEXT...
@@ -100,6 +101,8 @@ static bool read_all(struct str yaml)
     bool ok = bind_document(&w.binding, &all_bind, w.doc.root, &w.all, &err);
     if (!ok)
         scenario_say("%s", err.text);
+    if (scenario_has("line"))
+        scenario_say("line %u", err.line);
     for (size_t i = 0; i < notices.n; i++)
         for (size_t k = 0; notices.v[i].kind == NOTICE_WARNING && k < notices.v[i].fields_count; k++)
             scenario_say("%.24s: %s=%.*s", notices.v[i].text.p, notices.v[i].fields[k].key, STR_ARG(notices.v[i].fields[k].value));

@@ -412,6 +412,45 @@ static void size_counts_what_upstream_counts(void **state)
     assert_int_equal(float_histogram_size(&h), 168 + 8 * (3 + 3 + 2 + 2));
 }
 
+static void a_threshold_that_is_no_number_is_left_as_it_is(void **state)
+{
+    (void)state;
+    struct float_histogram h = two_sided(), damaged = { .zero_threshold = NAN, .zero_count = 1 };
+    assert_true(float_histogram_add(&arena, &h, &damaged, NULL));
+    assert_true(h.zero_threshold == 0.6 && h.zero_count == 3);
+    assert_true(float_histogram_add(&arena, &damaged, &h, NULL));
+    assert_true(isnan(damaged.zero_threshold) && damaged.zero_count == 4);
+}
+
+static void a_walk_ends_with_the_spans_or_the_buckets_whichever_are_fewer(void **state)
+{
+    (void)state;
+    for (size_t buckets = 1; buckets <= 3; buckets += 2)
+        for (int descending = 0; descending < 2; descending++) {
+            const struct float_side damaged = { &(struct histogram_span){ 0, 2 }, 1, (double[]){ 1, 1, 1 }, buckets };
+            struct float_histogram h = { .positive = damaged, .negative = damaged };
+            struct histogram_walk w;
+            struct histogram_bucket b;
+            double total = 0;
+            for (histogram_walk_start(&w, &h, descending); histogram_walk_next(&w, &b);)
+                total += b.count;
+            assert_true(total == (buckets == 1 ? 2 : 4));
+            float_histogram_reduce(&arena, &h, -1);
+            assert_int_equal(h.positive.buckets_count, buckets == 1 ? 1 : 2);
+        }
+}
+
+static void a_copy_shares_no_array(void **state)
+{
+    (void)state;
+    struct float_histogram h = two_sided(), copy;
+    h.custom_values = (const double[]){ 1 };
+    h.custom_values_count = 1;
+    float_histogram_copy(&arena, &h, &copy);
+    assert_true(float_histogram_eq(&h, &copy));
+    assert_true(copy.custom_values != h.custom_values && copy.positive.spans != h.positive.spans && copy.negative.spans != h.negative.spans);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -433,6 +472,9 @@ int main(void)
         cmocka_unit_test(outside_data_is_checked),
         cmocka_unit_test(a_stale_marker_is_a_sum),
         cmocka_unit_test(size_counts_what_upstream_counts),
+        cmocka_unit_test(a_threshold_that_is_no_number_is_left_as_it_is),
+        cmocka_unit_test(a_walk_ends_with_the_spans_or_the_buckets_whichever_are_fewer),
+        cmocka_unit_test(a_copy_shares_no_array),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

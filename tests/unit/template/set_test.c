@@ -575,6 +575,35 @@ static void a_route_label_is_rendered_once_and_as_what_asks_for_it(void **state)
     template_set_release(NULL);
 }
 
+static void a_long_result_does_not_leave_its_buffer_with_the_renderer(void **state)
+{
+    struct fixture f;
+    struct arena a;
+    (void)state;
+    if (!__sanitizer_get_current_allocated_bytes)
+        skip();
+    begin(&f, "");
+    size_t before = __sanitizer_get_current_allocated_bytes();
+    arena_init(&a, ARENA_NO_LIMIT);
+    says(&f, &(struct template_run){ .arena = &a }, false, "{{ printf `%1000000d` 1 | html | len }}", ERR_NONE, "1000000");
+    arena_deinit(&a);
+    assert_true(__sanitizer_get_current_allocated_bytes() < before + 500000);
+    end(&f);
+}
+
+static void a_value_is_written_as_the_next_of_a_writer(void **state)
+{
+    struct buf out = { 0 };
+    struct json_writer w;
+    const struct tval v = tval_at_time((struct wire_time){ 0, 0 }, 3600);
+    (void)state;
+    json_writer_init(&w, &out);
+    jw_null(&w);
+    assert_true(tval_write_json(&v, &w, &(struct err){ 0 }));
+    assert_string_equal(out.p, "null,\"1970-01-01T01:00:00+01:00\"");
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -604,6 +633,8 @@ int main(void)
         cmocka_unit_test(one_text_is_compiled_for_each_name_and_each_engine),
         cmocka_unit_test(a_renderer_forgets_its_texts_when_they_are_too_many),
         cmocka_unit_test(a_route_label_is_rendered_once_and_as_what_asks_for_it),
+        cmocka_unit_test(a_long_result_does_not_leave_its_buffer_with_the_renderer),
+        cmocka_unit_test(a_value_is_written_as_the_next_of_a_writer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
