@@ -10,7 +10,7 @@
  *
  * E1: only copies of trees are changed; the set stays as it is. E2: `outputs` has for each template in progress the
  * context that is assumed or known to follow it; the newest entry of a name counts.
- * Bounds: work (nodes and bytes looked at; nested ranges multiply) by WORK_MAX, depth by TEMPLATE_DEPTH_MAX and what the stack
+ * Bounds: work (nodes, bytes looked at and made; nested ranges multiply) by WORK_MAX, depth by TEMPLATE_DEPTH_MAX and what the stack
  * holds. */
 #include "template/html_int.h"
 
@@ -410,6 +410,7 @@ static struct html_context escape_tree(struct escaper *e, struct html_context c,
                                        uint32_t line, struct str *derived)
 {
     *derived = html_context_mangle(e->arena, &c, name);
+    e->work += derived->n;
     add_called(e, *derived);
     const struct output *known = map_get(&e->output_map, *derived);
     if (known)
@@ -540,6 +541,7 @@ static struct html_context escape_text(struct escaper *e, struct html_context c,
         if (!html_is_comment(c.state) || c.delim != HTML_DELIM_NONE)
             copy_to(&t, t.s.n);
         add_edit(e, n)->text = arena_str(e->arena, buf_view(&t.out));
+        e->work += t.out.n;
     }
     buf_deinit(&t.out);
     return c;

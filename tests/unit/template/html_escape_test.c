@@ -108,6 +108,22 @@ static void an_error_at_the_end_of_a_chain_of_calls_is_found_once(void **state)
     buf_deinit(&text);
 }
 
+static void what_nested_ranges_make_again_and_again_counts_as_work(void **state)
+{
+    (void)state;
+    for (int call = 0; call < 2; call++) {
+        struct buf text = { 0 };
+        buf_printf(&text, "{{ define \"%0100000d\" }}{{ end }}", 0);
+        for (int i = 0; i < 10; i++)
+            buf_c(&text, "{{ range 0 }}");
+        buf_printf(&text, call ? "<a b='{{ template \"%0100000d\" }}'>" : "<!--a-->%0100000d", 0);
+        for (int i = 0; i < 10; i++)
+            buf_c(&text, "{{ end }}");
+        check(&(struct rendering){ text.p, NULL, "the template is too complex to be escaped" }, 1);
+        buf_deinit(&text);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -118,6 +134,7 @@ int main(void)
         cmocka_unit_test(a_template_is_escaped_for_each_context_that_calls_it),
         cmocka_unit_test(predefined_escapers_come_last_without_doubling),
         cmocka_unit_test(an_error_at_the_end_of_a_chain_of_calls_is_found_once),
+        cmocka_unit_test(what_nested_ranges_make_again_and_again_counts_as_work),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
