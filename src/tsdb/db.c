@@ -253,10 +253,11 @@ static bool take_lock(struct tsdb *db, struct err *err)
     gauge_set(&db->stats.clean_start, left ? 0 : 1);
     if (left)
         log_warn("A lock file from a previous execution already existed. It was replaced", LOG_STR("file", p));
-    bool ok = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err);
-    if (!ok)
-        db->lock_file = NULL;
-    return (ok && db->fs->lock(db->fs, db->lock_file, err)) || err_wrap(err, "lock DB directory");
+    bool opened = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err), ok = opened && db->fs->lock(db->fs, db->lock_file, err);
+    if (opened && !ok) /* the file is another's, and stays */
+        db->fs->close(db->fs, db->lock_file);
+    db->lock_file = ok ? db->lock_file : NULL;
+    return ok || err_wrap(err, "lock DB directory");
 }
 
 static void give_lock(struct tsdb *db)
@@ -267,7 +268,6 @@ static void give_lock(struct tsdb *db)
     if (!db->fs->remove(db->fs, PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db))), &err))
         log_warn("Removing the lock file failed", LOG_ERR(&err));
     db->fs->close(db->fs, db->lock_file);
-    db->lock_file = NULL;
 }
 
 static void forget_series_state(struct tsdb *db)
