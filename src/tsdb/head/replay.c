@@ -666,7 +666,7 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     if (ok) {
         report_unknown(&r);
         settle(&r);
-        head_truncate(h, head_is_empty(h) ? INT64_MIN + 1 : time_load(&h->mint));
+        head_truncate(h, min_valid == INT64_MIN ? INT64_MIN + 1 : min_valid);
         head_collect(h);
     }
     h->opening = false;
