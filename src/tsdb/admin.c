@@ -264,7 +264,7 @@ static void status(struct storage *st, size_t limit, struct arena *a, struct sto
         for (size_t k = 0; k < n->count; k++) {
             const struct index_entry *e = n->values[k];
             struct str value = memindex_text(&h->index, e->value);
-            size += (uint64_t)value.n * e->ids.n;
+            size += (name.n + (name.n < 255 ? 1 : 4) + value.n + (value.n < 255 ? 1 : 4)) * (uint64_t)e->ids.n; /* as upstream keeps a pair */
             if (is_metric)
                 top_push(&metrics, value, e->ids.n);
             if (e->ids.n >= pairs.least.value)
