@@ -288,6 +288,7 @@ static bool tsdb_tail_next(struct tail *base, struct tail_batch *out, bool *got,
         last = step(t, out, err);
         if (last == STEP_FAILED && (err->code == ERR_CORRUPT || err->code == ERR_NOT_FOUND)) {
             last = leave_out(t, err) ? STEP_AGAIN : STEP_END;
+            out->next = place_now(t);
             *err = (struct err){ 0 };
         }
     }
