@@ -75,11 +75,45 @@ static void a_scrape_is_about_as_short_as_the_library_makes_it(void **state)
     assert_in_range(check(5000), 50, 110);
 }
 
+static void a_repeat_is_a_copy_from_four_bytes_on(void **state)
+{
+    static const struct {
+        size_t n;
+        uint64_t step, values[4]; /* of references; they come by turns */
+        size_t bytes;
+    } cases[] = {
+        { 1, 1, { 0x1111111111111111 }, 29 },
+        { 1, 1, { 0 }, 23 },
+        { 2, 1, { 0x1111111111111111, 0x1111111111111111 }, 32 },
+        { 2, 1, { 0x1111111111111111, 0x1111112222222222 }, 38 },
+        { 2, 1, { 0x1111111111111111, 0x1111222222222222 }, 39 },
+        { 2, 1, { 0x1111111111111111, 0x2222222211111111 }, 37 },
+        { 2, 1, { 0x1111111111111111, 0x2222222222111111 }, 39 },
+        { 2, 64, { 0x1111111111111111, 0x1111111122222222 }, 39 },
+        { 2, 64, { 0x1111111111111111, 0x1111112222222222 }, 40 },
+        { 3, 1, { 0x1111111111111111, 0x2222222222222222, 0x1111111111111111 }, 42 },
+        { 60, 1, { 0x1111111111111111, 0x2222222222222222, 0x3333333333333333, 0x4444444444444444 }, 284 },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf packed = { 0 };
+        for (size_t k = 0; k < cases[i].n; k++)
+            samples[k] = (struct record_sample){ 1 + k * cases[i].step, 0, cases[i].values[k % 4] };
+        check(cases[i].n);
+        buf_c(&packed, "before");
+        packed_samples_write(&packed, samples, cases[i].n);
+        assert_int_equal(packed.n - strlen("before"), cases[i].bytes);
+        assert_int_equal(packed.p[packed.n], 0);
+        buf_deinit(&packed);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(any_samples_come_back),
         cmocka_unit_test(a_scrape_is_about_as_short_as_the_library_makes_it),
+        cmocka_unit_test(a_repeat_is_a_copy_from_four_bytes_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,15 +21,16 @@ struct blocks {
 static void read_blocks(struct blocks *b, const char *text)
 {
     *b = (struct blocks){ 0 };
-    for (char *at; *text; text = at + strspn(at, "fsdt "), b->n++) {
+    for (char *at; *text; text = at + strspn(at, "fsdtxuv "), b->n++) {
         struct block_meta *m = &b->metas[b->n];
         m->mint = strtoll(text, &at, 10);
         m->maxt = strtoll(at + 1, &at, 10);
         m->failed = *at == 'f';
         m->from_stale_series = *at == 's';
+        m->from_selected_series = *at == 'x';
         m->deletable = *at == 'd';
-        m->stats.series = 5;
-        m->stats.tombstones = *at == 't' ? 5 : 0;
+        m->stats.series = *at == 'u' ? 19 : *at == 'v' ? 18 : 5; /* of these two a twentieth has a tombstone, and a little more */
+        m->stats.tombstones = *at == 't' ? 5 : *at == 'u' || *at == 'v';
         b->v[b->n] = m;
     }
 }
@@ -51,10 +52,31 @@ static void overlaps_go_first_then_full_windows_then_tombstones(void **state)
         { "0-10 10-20t", "" },
         { "0-10t 30-40 60-70", "" },
         { "0-90t 90-180 180-190", "0" },
+        { "", "" },
+        { "0-10 5-15", "01" },
+        { "0-30 5-10 20-25 30-40", "012" },
+        { "0-10x 5-15s 7-20", "" },
+        { "0-10x 5-15x 20-30s 25-35s", "23" },
+        { "0-10x 5-15x 20-30", "01" },
+        { "0-10 10-20f 30-40 40-50 50-60 60-70", "234" },
+        { "0-10f 10-20 20-30 30-40", "" },
+        { "0-10 10-20 20-30f 30-40", "" },
+        { "0-10 10-20 20-40 40-50", "01" },
+        { "20-40 40-50 50-60 60-70 70-80", "12" },
+        { "20-40 40-50 50-60 70-80", "" },
+        { "-31--30 -30--20 -20--10 0-10 10-20", "12" },
+        { "-10--1 -1-0 0-10 10-20", "01" },
+        { "1-10 10-20 30-31 31-32", "01" },
+        { "0-30v 90-100", "0" },
+        { "0-30u 90-100", "" },
+        { "0-29v 90-100", "" },
+        { "10-40v 90-120 180-190", "0" },
+        { "0-30v 90-120v 180-190", "1" },
     };
     const struct plan_ranges ranges = plan_ranges_make(10, 269);
     assert_int_equal(ranges.n, 3);
     assert_int_equal(plan_ranges_make(10, 270).n, 4);
+    assert_int_equal(plan_ranges_make(10, INT64_MAX).n, ARRAY_LEN(ranges.v));
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct blocks b;
         size_t chosen[BLOCKS_MAX];
@@ -82,6 +104,7 @@ static void the_oldest_go_past_either_limit_and_the_head_counts(void **state)
         { "0-10 10-20 20-30 30-40", 50, 30, 0, "x..." },  { "30-40 0-10 20-30 10-20", 50, 20, 0, ".x.x" },
         { "0-10 10-20 20-30 30-40", 50, 0, 351, "...." }, { "0-10 10-20 20-30 30-40", 51, 0, 351, "x..." },
         { "0-10 10-20 20-30 30-40", 52, 0, 351, "xx.." }, { "0-10 10-20 20-30d 30-40", 50, 0, 251, "..x." },
+        { "0-10 10-11 11-12 12-13", 0, 1, 0, "xxx." },    { "0-10 10-20 20-30 30-40", 0, 0, 1, "xxxx" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct blocks b;
