@@ -1,14 +1,18 @@
-/* tsdb/db: which blocks go, which stop the start, and what is said and counted of them. */
+/* tsdb/db: which blocks go, which stop the start, and what is said and counted of them; bounds; what an operator asks for. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/mem.h"
 #include "block/file.h"
 #include "block/meta.h"
+#include "lib/alloc_count.h"
 #include "lib/memfs.h"
+#include "lib/tsdb_world.h"
 #include "tsdb/db_int.h"
+#include "tsdb/tools.h"
 
 #define NOW      INT64_C(1700006400000)
 #define MINUTE   INT64_C(60000)
@@ -100,12 +104,174 @@ static void a_merge_of_blocks_that_overlap_is_counted_as_vertical(void **state)
     memfs_free(w.fs);
 }
 
+static struct world begin_empty(void)
+{
+    struct world w = { .fs = memfs_new() };
+    struct err err = { 0 };
+    w.o = (struct tsdb_options){ .fs = memfs_fs(w.fs), .dir = STR("d") };
+    assert_true(tsdb_open(&w.o, NOW, &w.db, &err));
+    return w;
+}
+
+static void end(struct world *w)
+{
+    tsdb_close(w->db);
+    memfs_free(w->fs);
+}
+
+static void the_largest_block_is_a_tenth_of_the_retention_and_31_days_at_most(void **state)
+{
+    const int64_t most = 31 * 24 * 60 * MINUTE;
+    const int64_t cases[][2] = { { 0, most }, { 1, 0 }, { 109, 10 }, { 10 * most - 1, most - 1 }, { 11 * most - 1, most } };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_int_equal(tsdb_block_max_ms(cases[i][0]), cases[i][1]);
+}
+
+static void names_of_blocks_ascend_although_the_clock_stands_or_goes_back(void **state)
+{
+    static const int64_t cases[][2] = { { -5, 0 }, { 0, 1 }, { 1, 2 }, { 9, 9 }, { 3, 10 } };
+    struct world w = begin_empty();
+    struct rng rng;
+    (void)state;
+    rng_seed(&rng, w.o.seed);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(tsdb_new_ulid(w.db, NOW + cases[i][0]).text, ulid_new(NOW + cases[i][1], &rng).text);
+    assert_int_equal(w.db->head.wal.pending_max_bytes, 256u << 20);
+    end(&w);
+}
+
+static void appenders_and_ids_of_series_run_out_with_a_refusal(void **state)
+{
+    struct world w = begin_empty();
+    struct label name = { STR("__name__"), STR("m") };
+    struct appender *a, *other;
+    struct err err = { 0 };
+    (void)state;
+    w.db->head.appenders_made = UNLOGGED_NOBODY - 3;
+    assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
+    for (int i = 0; i < 3; i++) {
+        assert_false(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
+        assert_string_equal(err.text, "too many appenders are open");
+    }
+    w.db->head.index.next_id = UINT32_MAX - 1;
+    assert_int_equal(append_sample(a, &(series_ref){ 0 }, &(struct labels){ &name, 1 }, 1, 1), APPEND_REFUSED);
+    append_rollback(a);
+    assert_true(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
+    assert_ptr_equal(other, a);
+    append_rollback(a);
+    end(&w);
+}
+
+static void labels_with_the_same_hash_are_another_series(void **state)
+{
+    const struct label v[] = { { STR("a"), STR("x") }, { STR("b"), STR("x") }, { STR("c"), STR("x") },
+                               { STR("b"), STR("x") }, { STR("b"), STR("x") }, { STR("a"), STR("x") }, { STR("b"), STR("y") } };
+    const struct labels others[] = { { v, 1 }, { v, 3 }, { v + 3, 2 }, { v + 5, 2 } };
+    struct world w = begin_empty();
+    struct head *h = &w.db->head;
+    uint32_t slot;
+    bool created;
+    (void)state;
+    struct head_series *s = head_series_get(h, (struct labels){ v, 2 }, 0, true, &created, &slot);
+    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
+        s->hash = labels_hash32(others[i]);
+        memindex_add(&h->index, 0, s->hash, NULL, 0);
+        assert_null(head_series_get(h, others[i], 0, false, &created, &slot));
+        assert_false(created);
+    }
+    end(&w);
+}
+
+static void series_beyond_the_first_huge_page_have_records_of_their_own(void **state)
+{
+    struct world w = begin_empty();
+    struct head *h = &w.db->head;
+    const uint32_t n = MEM_HUGE_BYTES / sizeof(struct head_series) + SERIES_PER_SEGMENT + 1;
+    uint32_t slot;
+    bool created;
+    (void)state;
+    for (uint32_t i = 0; i < n; i++) {
+        const struct label l = { STR("i"), str_of((const char *)&i, sizeof i) };
+        assert_true(head_series_get(h, (struct labels){ &l, 1 }, 0, true, &created, &slot) && created && slot == i);
+    }
+    for (uint32_t i = 0; i < n; i++)
+        assert_true(head_at(h, i)->ref == i + 1 && head_at(h, i)->id == i);
+    end(&w);
+}
+
+/* What it allocates. */
+static uint64_t write_batch(struct tsdb_builder *b, int64_t n, bool with_histogram)
+{
+    static int64_t t;
+    const struct label names[] = { { STR("__name__"), STR("m") }, { STR("__name__"), STR("h") } };
+    const uint64_t before = alloc_count();
+    struct appender *a;
+    struct err err = { 0 };
+    series_ref ref = 0;
+    assert_true(tsdb_builder_appender(b, &a, &err));
+    for (int64_t i = 0; i < n; i++)
+        assert_true(append_sample(a, &ref, &(struct labels){ names, 1 }, ++t, 1) == APPEND_OK);
+    if (with_histogram)
+        assert_true(append_histogram(a, &(series_ref){ 0 }, &(struct labels){ names + 1, 1 }, t, &(struct int_histogram){ 0 }, NULL) == APPEND_OK);
+    append_rollback(a);
+    return alloc_count() - before;
+}
+
+static void a_warm_appender_allocates_nothing_and_keeps_nothing_of_a_large_batch(void **state)
+{
+    struct memfs *fs = memfs_new();
+    struct err err = { 0 };
+    struct rng rng;
+    (void)state;
+    rng_seed(&rng, 1);
+    struct tsdb_builder *b = tsdb_builder_new(memfs_fs(fs), STR("d"), RANGE_MS, NOW, &rng, &err);
+    write_batch(b, 10000, true);
+    for (int i = 0; i < 100; i++)
+        assert_int_equal(write_batch(b, i ? 10 : 10000, true), 0);
+    write_batch(b, 40000, false);
+    assert_true(write_batch(b, 1, false) > 0);
+    tsdb_builder_abandon(b);
+    memfs_free(fs);
+}
+
+static void selections_are_all_forgotten_at_their_bound(void **state)
+{
+    struct world w = begin_empty();
+    struct selections *s = &w.db->head.selections;
+    struct matcher names[] = { { .name = STR("a"), .value = STR("x") }, { .name = STR("b"), .value = STR("x") } };
+    const uint32_t slot = 0;
+    (void)state;
+    write_at(&w, NOW);
+    for (size_t i = 0; i < 4; i++) {
+        s->ids = i == 3 ? SELECTIONS_IDS_MAX - 1 : s->ids;
+        selections_put(&w.db->head, &(struct matchers){ names + i / 2, 1 }, &slot, 1);
+    }
+    assert_true(s->by_text.count == 2 && s->ids == SELECTIONS_IDS_MAX);
+    for (uint64_t hash = 1; s->seen.count < SELECTIONS_SEEN_MAX; hash++)
+        map64_put(&s->seen, hash, s);
+    selections_put(&w.db->head, &(struct matchers){ names, 1 }, &slot, 1);
+    assert_true(s->by_text.count == 1 && s->ids == 1 && s->seen.count == SELECTIONS_SEEN_MAX);
+    selections_put(&w.db->head, &(struct matchers){ names, 2 }, &slot, 1);
+    assert_int_equal(s->seen.count, 0);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_corrupted_block_is_named_with_its_own_damage),
         cmocka_unit_test(retention_is_counted_once_under_the_limit_that_was_passed),
         cmocka_unit_test(a_merge_of_blocks_that_overlap_is_counted_as_vertical),
+        cmocka_unit_test(the_largest_block_is_a_tenth_of_the_retention_and_31_days_at_most),
+        cmocka_unit_test(names_of_blocks_ascend_although_the_clock_stands_or_goes_back),
+        cmocka_unit_test(appenders_and_ids_of_series_run_out_with_a_refusal),
+        cmocka_unit_test(labels_with_the_same_hash_are_another_series),
+        cmocka_unit_test(series_beyond_the_first_huge_page_have_records_of_their_own),
+        cmocka_unit_test(a_warm_appender_allocates_nothing_and_keeps_nothing_of_a_large_batch),
+        cmocka_unit_test(selections_are_all_forgotten_at_their_bound),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    static const char *const paths[] = { "tests/unit/tsdb/admin.scn", "tests/unit/tsdb/tools.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return failed + tsdb_world_main(paths);
 }

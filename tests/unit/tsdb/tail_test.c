@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "lib/memfs.h"
+#include "lib/tsdb_world.h"
 #include "tsdb/tsdb.h"
 
 #define NOW INT64_C(1700006400000)
@@ -116,5 +117,7 @@ int main(void)
         cmocka_unit_test(a_tail_goes_on_where_another_process_ended),
         cmocka_unit_test(what_was_cut_is_told_as_skipped),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    static const char *const paths[] = { "tests/unit/tsdb/tail.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return failed + tsdb_world_main(paths);
 }

@@ -1,0 +1,13 @@
+/* tsdb: each call of the disk fails once. It is told, and nothing is lost. */
+#include "lib/tsdb_world.h"
+
+#include <stddef.h>
+
+int main(void)
+{
+    static const char *const paths[] = {
+        "tests/unit/tsdb/failing.scn",
+        NULL,
+    };
+    return tsdb_world_main(paths);
+}

@@ -1,0 +1,420 @@
+/* tsdb/head/mapper: the files of chunks_head, what is refused of them, and chunks that wait for the disk. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/bytes.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "lib/memfs.h"
+#include "tsdb/head/mapper_int.h"
+#include "unit/tsdb/hex.h"
+#include "wire/crc.h"
+
+#define HEADER "0130bc91 01 000000 "
+#define PLACE  "0000000000000007 000000000000000a 0000000000000014 "
+#define CHUNK  PLACE "81 03 000278" /* and its checksum */
+#define ZEROS  "0000000000000000 0000000000000000 0000000000000000 "
+
+enum { CHUNK_BYTES = 33 };
+
+static struct memfs *disk;
+static struct mapper m;
+static struct buf text, scratch;
+static struct err err;
+
+static int setup(void **state)
+{
+    (void)state;
+    disk = memfs_new();
+    m.fs = NULL;
+    return 0;
+}
+
+static void shut(void)
+{
+    if (m.fs)
+        mapper_close(&m);
+    m.fs = NULL;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    shut();
+    memfs_free(disk);
+    buf_deinit(&text);
+    buf_deinit(&scratch);
+    return 0;
+}
+
+static bool start(bool read_only)
+{
+    shut();
+    if (!mapper_open(&m, memfs_fs(disk), STR("c"), read_only, &err))
+        m.fs = NULL;
+    return m.fs != NULL;
+}
+
+static uint64_t at(uint32_t file, uint32_t offset)
+{
+    return (uint64_t)file << 32 | offset;
+}
+
+/* Two samples, it says, and then as many x as make it n bytes long. */
+static uint64_t put(size_t n)
+{
+    buf_reset(&text);
+    buf_be16(&text, 2);
+    buf_fill(&text, 'x', n - 2);
+    return mapper_write(&m, &(struct mapped_chunk){ .series_ref = 7, .mint = 10, .maxt = 20, .encoding = 1, .out_of_order = true }, buf_view(&text));
+}
+
+static void assert_chunk(uint64_t ref, size_t n)
+{
+    uint8_t encoding;
+    struct str bytes;
+    buf_c(&scratch, "of another");
+    assert_true(mapper_read(&m, ref, &scratch, &encoding, &bytes, &err));
+    assert_true(encoding == 1 && bytes.n == n && get_be16(bytes.p) == 2 && bytes.p[n - 1] == 'x');
+    assert_true(m.pending.n == 0 || bytes.p < m.pending.p || bytes.p >= m.pending.p + m.pending.n);
+}
+
+static void assert_unreadable(uint64_t ref, const char *why)
+{
+    uint8_t encoding;
+    struct str bytes;
+    assert_false(mapper_read(&m, ref, &scratch, &encoding, &bytes, &err));
+    assert_string_equal(err.text, why);
+}
+
+/* Names and sizes. */
+static void assert_files(const char *wanted)
+{
+    struct fs *fs = memfs_fs(disk);
+    struct buf names = { 0 };
+    struct str name;
+    struct fs_stat st;
+    buf_reset(&text);
+    assert_true(fs->list(fs, STR("c"), &names, &err));
+    for (struct str rest = buf_view(&names); names_next(&rest, &name);) {
+        assert_true(fs->stat(fs, PATH("c/%.*s", STR_ARG(name)), &st, &err));
+        buf_printf(&text, "%s%.*s:%d", text.n ? " " : "", STR_ARG(name), (int)st.size_bytes);
+    }
+    assert_string_equal(buf_view(&text).p, wanted);
+    buf_deinit(&names);
+}
+
+/* A # stands for the checksum of what came since the header, or since the last one. */
+static void give_file(const char *path, const char *hex)
+{
+    struct buf b = { 0 };
+    struct str piece;
+    size_t from = 8;
+    for (struct str rest = str_c(hex); str_split(&rest, '#', &piece);) {
+        buf_unhex(&b, PATH("%.*s", STR_ARG(piece)).p);
+        if (piece.p[piece.n] == '#') {
+            buf_be32(&b, crc32c(0, b.p + from, b.n - from));
+            from = b.n;
+        }
+    }
+    memfs_put(disk, str_c(path), buf_view(&b));
+    buf_deinit(&b);
+}
+
+static void note(void *arg, const struct mapped_chunk *c)
+{
+    buf_printf(arg, "%d[%d,%d] at %llx: %u of %u%s; ", (int)c->series_ref, (int)c->mint, (int)c->maxt, (unsigned long long)c->ref, c->samples,
+               c->encoding, c->out_of_order ? ", late" : "");
+}
+
+static void a_file_is_its_header_and_chunks_with_their_checksums(void **state)
+{
+    (void)state;
+    assert_true(start(false));
+    assert_files("");
+    assert_int_equal(put(3), at(1, 8));
+    assert_int_equal(put(3), at(1, 8 + CHUNK_BYTES));
+    assert_int_equal(mapper_pending_bytes(&m), 2 * CHUNK_BYTES);
+    assert_files("000001:8");
+    shut();
+    give_file("wanted", HEADER CHUNK "#" CHUNK "#");
+    buf_reset(&text);
+    assert_true(memfs_get(disk, STR("c/000001"), &text) && memfs_get(disk, STR("wanted"), &scratch));
+    assert_true(str_eq(buf_view(&text), buf_view(&scratch)));
+}
+
+static void a_walk_ends_at_zeros_and_names_what_is_damaged(void **state)
+{
+    static const char *const cases[][3] = {
+        { HEADER, "", "" },
+        { HEADER "00", "", "" },
+        { HEADER PLACE "01 04 01027878 #", "7[10,20] at 200000008: 258 of 1; ", "" },
+        { HEADER PLACE "82 04 00027878 #" PLACE "03 04 00017878 # 0000", "7[10,20] at 200000008: 2 of 2, late; 7[10,20] at 20000002a: 1 of 3; ", "" },
+        { HEADER PLACE "01 02 0002 #" ZEROS ZEROS, "7[10,20] at 200000008: 2 of 1; ", "" },
+        { HEADER "01", "", "head chunk file has some unread data" },
+        { HEADER CHUNK "#", "", "head chunk file has some unread data" },
+        { HEADER ZEROS "01 04 00027878 #", "", "head chunk file has some unread data" },
+        { HEADER ZEROS ZEROS "01", "", "head chunk file has some unread data" },
+        { HEADER PLACE "01 05 00027878 #", "", "head chunk file ends inside a chunk" },
+        { HEADER PLACE "01 01 00 #" ZEROS, "", "head chunk file ends inside a chunk" },
+        { "0130bc92 01 000000", "", "c/000002: invalid magic number 130bc92" },
+        { "0130bc91 02 000000", "", "c/000002: invalid chunk format version 2" },
+    };
+    (void)state;
+    give_file("c/000001", HEADER);
+    give_file("c/000003", HEADER);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        uint32_t bad = 0;
+        give_file("c/000002", cases[i][0]);
+        assert_true(start(false));
+        buf_reset(&text);
+        assert_int_equal(mapper_walk(&m, note, &text, &bad, &err), !*cases[i][2]);
+        assert_string_equal(buf_view(&text).p, cases[i][1]);
+        assert_int_equal(bad, *cases[i][2] ? 2 : 0);
+        if (bad)
+            assert_string_equal(err.text, PATH("iterate on on-disk chunks: corruption in head chunk file c/000002: %s", cases[i][2]).p);
+    }
+    give_file("c/000002", HEADER PLACE "01 04 00027878 00000001");
+    assert_true(start(false));
+    assert_false(mapper_walk(&m, note, &text, &(uint32_t){ 0 }, &err));
+    assert_non_null(strstr(err.text, "c/000002: checksum mismatch expected:1, actual:"));
+}
+
+static void a_start_removes_what_was_only_begun_and_refuses_what_is_torn(void **state)
+{
+    static const struct {
+        const char *name, *hex, *files, *error, *read_only_error;
+    } cases[] = {
+        { "c/000010", "0130bc", "9:8", "", "c/000010: invalid head chunk file header: invalid size" },
+        { "c/000010", "00000000 01 000000", "9:8", "", "c/000010: invalid magic number 0" },
+        { "c/000010", "0130bc91", "000010:4 9:8", "c/000010: invalid head chunk file header: invalid size", NULL },
+        { "c/000008", "0130bc91 01 0000", "000008:7 9:8", "c/000008: invalid head chunk file header: invalid size", NULL },
+        { "c/000010", HEADER, "000010:8 9:8", "", NULL },
+        { "c/000011", HEADER, "000011:8 9:8", "found unsequential head chunk files c/000009 (index: 9) and c/000011 (index: 11)", NULL },
+        { "c/000010.tmp", HEADER, "9:8", "", NULL },
+        { "c/x.tmp", "00", "9:8 x.tmp:1", "", NULL },
+        { "c/000010.old", "00", "000010.old:1 9:8", "", NULL },
+    };
+    (void)state;
+    assert_true(start(true));
+    assert_false(fs_exists(memfs_fs(disk), STR("c")));
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_true(fs_remove_tree(memfs_fs(disk), STR("c"), &err));
+        give_file("c/9", HEADER);
+        give_file(cases[i].name, cases[i].hex);
+        const uint64_t ops = memfs_ops(disk);
+        assert_string_equal(start(true) ? "" : err.text, cases[i].read_only_error ? cases[i].read_only_error : cases[i].error);
+        assert_int_equal(memfs_ops(disk), ops);
+        assert_string_equal(start(false) ? "" : err.text, cases[i].error);
+        assert_files(cases[i].files);
+    }
+}
+
+static void a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mapping(void **state)
+{
+    static const size_t sizes[] = { 3, 992, 993, 994, 5000, 4 };
+    uint64_t refs[ARRAY_LEN(sizes)];
+    (void)state;
+    assert_true(start(false));
+    for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
+        refs[i] = put(sizes[i]);
+    const uint64_t end = refs[ARRAY_LEN(sizes) - 1] + 34;
+    for (int stage = 0; stage < 3; stage++) {
+        for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
+            assert_chunk(refs[i], sizes[i]);
+        assert_int_equal(m.files[0]->map.p != NULL, stage == 2);
+        assert_unreadable(at(1, 7), "head chunk file index 1 does not exist on disk");
+        assert_unreadable(at(3, 8), "head chunk file index 3 does not exist on disk");
+        assert_unreadable(end, stage < 2 ? "head chunk reference past the end of file 1" : "head chunk at 8178 of file 1 is damaged");
+        assert_unreadable(end - 25, stage < 2 ? "head chunk ends inside its header" : "head chunk at 8153 of file 1 is damaged");
+        assert_unreadable(at(1, 9), stage < 2 ? "head chunk: checksum mismatch" : "head chunk at 9 of file 1 is damaged");
+        assert_true(stage == 0 ? mapper_flush(&m, &err) : start(false));
+        assert_int_equal(mapper_pending_bytes(&m), 0);
+    }
+}
+
+static bool no_mapping(struct fs *fs, struct fs_file *f, struct fs_map *map, struct err *why)
+{
+    (void)fs, (void)f;
+    *map = (struct fs_map){ (const uint8_t *)"x", 1 };
+    return err_set(why, ERR_IO, "no mapping");
+}
+
+static void a_chunk_that_claims_more_than_its_file_has_is_refused(void **state)
+{
+    (void)state;
+    give_file("c/000001", HEADER CHUNK "#" PLACE "01 80808040" PLACE "01 81808040" CHUNK "000000");
+    assert_true(start(false));
+    assert_unreadable(at(1, 99), "head chunk at 99 of file 1 is damaged");
+    assert_true(start(false));
+    memfs_fs(disk)->map = no_mapping;
+    assert_chunk(at(1, 8), 3);
+    assert_unreadable(at(1, 70), "head chunk ends inside its header");
+    assert_unreadable(at(1, 99), "head chunk reference past the end of file 1");
+    memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
+    assert_unreadable(at(1, 8), "memfs read: input/output error");
+}
+
+static void a_file_is_synced_before_the_next_is_begun(void **state)
+{
+    (void)state;
+    assert_true(start(false));
+    assert_true(memfs_fs(disk)->sync_dir(memfs_fs(disk), STR("."), &err));
+    m.file_bytes = 8 + CHUNK_BYTES + 3 + 34;
+    put(3);
+    assert_true(mapper_flush(&m, &err));
+    assert_int_equal(put(3), at(1, 8 + CHUNK_BYTES));
+    assert_int_equal(put(3), at(2, 8));
+    assert_int_equal(put(4), at(3, 8));
+    const uint64_t syncs = memfs_syncs(disk);
+    assert_true(mapper_flush(&m, &err));
+    assert_int_equal(memfs_syncs(disk), syncs);
+    memfs_crash(disk, NULL);
+    assert_files("000001:74 000002:41 000003:8");
+    assert_true(start(false) && mapper_flush(&m, &err));
+    assert_int_equal(memfs_syncs(disk), syncs);
+    assert_int_equal(put(3), at(4, 8));
+}
+
+static void the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails(void **state)
+{
+    (void)state;
+    assert_true(start(false));
+    put(MAPPER_BUFFER_BYTES - 32 - 1);
+    assert_int_equal(mapper_pending_bytes(&m), MAPPER_BUFFER_BYTES - 1);
+    assert_true(mapper_flush(&m, &err));
+    memfs_set_faults(disk, &(struct memfs_faults){ .fail_write_at = 1 });
+    const uint64_t first = put(MAPPER_BUFFER_BYTES - 32), writes = memfs_writes(disk);
+    assert_true(m.stalled);
+    mapper_truncate(&m, 1);
+    for (int i = 0; i < 256; i++)
+        assert_int_equal(put(3) >> 32, 1);
+    assert_int_equal(memfs_writes(disk), writes);
+    assert_chunk(first, MAPPER_BUFFER_BYTES - 32);
+    put(3);
+    assert_int_equal(mapper_pending_bytes(&m), 0);
+    assert_chunk(first, MAPPER_BUFFER_BYTES - 32);
+    assert_int_equal(put(3), at(2, 8));
+}
+
+static void a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait(void **state)
+{
+    static const struct memfs_faults faults[] = { { .fail_write_at = 1, .fail_writes = 2 }, { .fail_sync_at = 1 } };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
+        assert_true(start(false) && mapper_remove_from(&m, 0, &err));
+        memfs_set_faults(disk, &faults[i]);
+        assert_int_equal(put(MAPPER_BUFFER_BYTES), at(1, 8));
+        assert_int_equal(put(3), at(1, 8 + MAPPER_BUFFER_BYTES + 32));
+        assert_true(m.stalled && !mapper_watch(&m));
+        assert_files("");
+        assert_chunk(at(1, 8), MAPPER_BUFFER_BYTES);
+        assert_true(i == 1 || !mapper_flush(&m, &err));
+        assert_true(mapper_flush(&m, &err));
+        assert_files("000001:524361");
+    }
+}
+
+static void where_the_next_file_cannot_be_begun_the_open_one_goes_on(void **state)
+{
+    static const struct memfs_faults faults[] = { { .fail_sync_at = 1 }, { .fail_sync_at = 2 }, { .fail_write_at = 2 }, { .fail_write_at = 1 } };
+    (void)state;
+    assert_true(start(false));
+    put(3);
+    mapper_truncate(&m, 1);
+    for (uint32_t i = 0; i < ARRAY_LEN(faults); i++) {
+        memfs_set_faults(disk, &faults[i]);
+        assert_int_equal(put(3), at(1, 8 + (i + 1) * CHUNK_BYTES));
+    }
+    assert_true(mapper_flush(&m, &err));
+    assert_int_equal(put(3), at(2, 8));
+    assert_files("000001:173 000002:8");
+}
+
+static void dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile(void **state)
+{
+    (void)state;
+    assert_true(start(false));
+    for (uint32_t i = 1; i <= 4; i++) {
+        assert_int_equal(put(3), at(i, 8));
+        mapper_truncate(&m, 1);
+    }
+    mapper_truncate(&m, 2);
+    assert_files("000002:41 000003:41 000004:8");
+    mapper_truncate(&m, 9);
+    assert_files("000004:8");
+    for (uint32_t i = 1; i <= 4; i++)
+        assert_chunk(at(i, 8), 3);
+    mapper_free_dropped(&m);
+    assert_unreadable(at(3, 8), "head chunk file index 3 does not exist on disk");
+    assert_true(start(false));
+    mapper_truncate(&m, 9);
+    assert_int_equal(put(3), at(5, 8));
+    assert_chunk(at(4, 8), 3);
+}
+
+static void files_are_removed_from_the_last_on_and_never_by_who_only_reads(void **state)
+{
+    (void)state;
+    for (int i = 1; i <= 4; i++)
+        give_file(PATH("c/%06d", i).p, HEADER);
+    assert_true(start(true) && mapper_remove_from(&m, 3, &err));
+    mapper_truncate(&m, 9);
+    assert_int_equal(put(3), at(3, 8));
+    assert_true(mapper_flush(&m, &err));
+    assert_chunk(at(3, 8), 3);
+    assert_true(start(false));
+    assert_files("000001:8 000002:8 000003:8 000004:8");
+    assert_true(mapper_remove_from(&m, 4, &err));
+    memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = 1 });
+    assert_false(mapper_remove_from(&m, 1, &err));
+    memfs_set_faults(disk, NULL);
+    assert_files("000001:8 000002:8");
+}
+
+static void a_file_that_was_removed_or_cut_is_marked_once_as_damaged(void **state)
+{
+    (void)state;
+    for (int i = 1; i <= 3; i++)
+        give_file(PATH("c/%06d", i).p, HEADER CHUNK "#");
+    assert_true(start(false) && !mapper_watch(&m));
+    assert_true(fs_remove_tree(memfs_fs(disk), STR("c/000002"), &err));
+    memfs_set_faults(disk, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
+    assert_false(mapper_watch(&m));
+    memfs_set_faults(disk, NULL);
+    assert_true(mapper_watch(&m));
+    assert_true(memfs_get(disk, STR("c/000002"), &scratch));
+    buf_reset(&text);
+    assert_true(str_eq(buf_view(&scratch), buf_unhex(&text, HEADER "ff")));
+    const uint64_t ops = memfs_ops(disk);
+    assert_false(mapper_watch(&m));
+    assert_int_equal(memfs_ops(disk), ops);
+    assert_true(fs_remove_tree(memfs_fs(disk), STR("c"), &err));
+    give_file("c/000003", HEADER CHUNK "000000");
+    assert_false(mapper_watch(&m));
+    assert_files("000001:9 000002:9 000003:9");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_file_is_its_header_and_chunks_with_their_checksums, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_walk_ends_at_zeros_and_names_what_is_damaged, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_start_removes_what_was_only_begun_and_refuses_what_is_torn, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_chunk_is_read_from_the_buffer_from_the_open_file_and_from_a_mapping, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_chunk_that_claims_more_than_its_file_has_is_refused, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_is_synced_before_the_next_is_begun, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_buffer_is_written_when_it_is_full_and_tried_at_every_257th_chunk_while_that_fails, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_cannot_be_begun_leaves_nothing_and_its_chunks_wait, setup, teardown),
+        cmocka_unit_test_setup_teardown(where_the_next_file_cannot_be_begun_the_open_one_goes_on, setup, teardown),
+        cmocka_unit_test_setup_teardown(dropped_files_are_read_until_they_are_freed_and_their_numbers_are_not_used_meanwhile, setup, teardown),
+        cmocka_unit_test_setup_teardown(files_are_removed_from_the_last_on_and_never_by_who_only_reads, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_was_removed_or_cut_is_marked_once_as_damaged, setup, teardown),
+    };
+    log_set_fd(-1);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

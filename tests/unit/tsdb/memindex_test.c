@@ -1,0 +1,272 @@
+/* tsdb/head/memindex: series come and go by the thousand; all is found that is there, and memory follows. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/mem.h"
+#include "base/rng.h"
+#include "tsdb/head/memindex_int.h"
+
+enum { SLOTS = 1600, LABELS = RECENT_PAIRS + 2 };
+
+static struct memindex ix;
+static struct series {
+    bool live;
+    uint32_t id, hash;
+    size_t n;
+    struct sym_pair pairs[LABELS];
+} series[SLOTS];
+
+static int setup(void **state)
+{
+    (void)state;
+    memset(series, 0, sizeof series);
+    memindex_init(&ix, NULL);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    memindex_deinit(&ix);
+    return 0;
+}
+
+static void add(uint32_t slot, uint32_t hash, struct labels ls)
+{
+    struct series *s = &series[slot];
+    *s = (struct series){ .live = true, .id = ix.next_id, .hash = hash, .n = ls.n };
+    memindex_intern(&ix, ls, s->pairs);
+    assert_int_equal(memindex_add(&ix, slot, hash, s->pairs, s->n), s->id);
+    for (size_t i = 0; i < ls.n; i++) {
+        const struct index_entry *e = memindex_entry(&ix, ls.v[i].name, ls.v[i].value);
+        assert_true(e && id_list_at(&e->ids)[e->ids.n - 1] == s->id);
+    }
+}
+
+static void add_pair(uint32_t slot, uint32_t hash, const char *name, const char *value)
+{
+    add(slot, hash, (struct labels){ &(struct label){ str_c(name), str_c(value) }, 1 });
+}
+
+static void drop(uint32_t slot)
+{
+    struct series *s = &series[slot];
+    memindex_remove(&ix, s->id, slot, s->hash, s->pairs, s->n);
+    assert_int_equal(memindex_slot(&ix, s->id), 0);
+    s->live = false;
+}
+
+static void check_table(void)
+{
+    size_t live = 0;
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        size_t cursor = 0, found = 0;
+        for (uint32_t at; (at = memindex_candidate(&ix, series[slot].hash, &cursor)) != 0; found += at == slot + 1)
+            assert_true(series[at - 1].live && series[at - 1].hash == series[slot].hash);
+        assert_int_equal(found, series[slot].live);
+        assert_true(!series[slot].live || memindex_slot(&ix, series[slot].id) == slot + 1);
+        live += series[slot].live;
+    }
+    assert_int_equal(ix.table_count, live);
+    assert_int_equal(ix.all.n, live);
+}
+
+static void a_hash_leads_to_its_series_whatever_collided_with_them(void **state)
+{
+    struct rng r;
+    (void)state;
+    rng_seed(&r, 1);
+    check_table();
+    for (int round = 0; round < 12; round++) {
+        for (int i = 0; i < 1500; i++) {
+            const uint32_t slot = (uint32_t)rng_below(&r, round < 8 ? 1300 : SLOTS);
+            if (series[slot].live)
+                drop(slot);
+            else
+                add_pair(slot, (uint32_t)rng_below(&r, 1500), "a", "b");
+        }
+        memindex_sweep(&ix);
+        assert_int_equal(ix.dirty_count, 0);
+        check_table();
+    }
+    assert_true(ix.next_id > 2 * 4096);
+}
+
+static void the_table_doubles_when_three_quarters_are_used(void **state)
+{
+    (void)state;
+    for (uint32_t slot = 0; slot < SLOTS; slot++) {
+        add_pair(slot, slot * 7919, "a", "b");
+        assert_int_equal(ix.table_capacity, slot < 768 ? 1024 : slot < 1536 ? 2048 : 4096);
+    }
+    check_table();
+}
+
+static void a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled(void **state)
+{
+    (void)state;
+    ix.next_id = 4094;
+    add_pair(0, 0, "a", "b");
+    drop(0);
+    assert_non_null(ix.pages[0]);
+    add_pair(0, 0, "a", "b");
+    add_pair(1, 1, "a", "b");
+    ix.next_id = 40 * 4096;
+    add_pair(2, 2, "a", "b");
+    drop(0);
+    assert_true(!ix.pages[0] && ix.pages[1] && !ix.pages[39]);
+    drop(1);
+    assert_null(ix.pages[1]);
+    ix.next_id = UINT32_MAX;
+    assert_int_equal(memindex_add(&ix, 3, 3, NULL, 0), UINT32_MAX);
+}
+
+static void a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty(void **state)
+{
+    static const uint32_t grown[] = { 4, 8, 16, 20, 25, 31, 38, 47, 58, 72, 90, 112 };
+    static const uint32_t shrunk[][2] = { { 28, 112 }, { 27, 33 }, { 3, 33 }, { 2, 0 }, { 1, 0 } };
+    uint32_t n = 0;
+    (void)state;
+    for (size_t k = 0; n < 100; k += n > grown[k]) {
+        add_pair(n, n, "a", "b");
+        n++;
+        assert_int_equal(ix.all.capacity, n <= 2 ? 0 : grown[k + (n > grown[k])]);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(shrunk); i++) {
+        for (; n > shrunk[i][0]; n--)
+            drop(100 - n);
+        memindex_sweep(&ix);
+        const struct index_entry *e = memindex_entry(&ix, STR("a"), STR("b"));
+        assert_true(e->ids.n == n && e->ids.capacity == shrunk[i][1] && !e->dirty);
+        for (uint32_t k = 0; k < n; k++)
+            assert_int_equal(id_list_at(&e->ids)[k], 100 - n + k);
+    }
+}
+
+static void assert_values(const char *name, const char *wanted)
+{
+    struct buf b = { 0 };
+    size_t n = SIZE_MAX;
+    struct index_entry **v = memindex_values(&ix, str_c(name), &n);
+    for (size_t i = 0; i < n; i++)
+        buf_str(&b, memindex_text(&ix, v[i]->value));
+    memindex_values_done(&ix);
+    assert_string_equal(buf_view(&b).p, wanted);
+    buf_deinit(&b);
+}
+
+static void values_and_names_go_with_their_last_series_sorted_or_not(void **state)
+{
+    static const char *const pairs[][2] = { { "n", "d" }, { "n", "b" }, { "n", "f" }, { "x", "d" }, { "y", "d" }, { "n", "e" }, { "n", "a" }, { "n", "c" } };
+    static const uint32_t gone[] = { 1, 3, 4, 6 };
+    (void)state;
+    for (uint32_t i = 0; i < ARRAY_LEN(pairs); i++) {
+        add_pair(i, i, pairs[i][0], pairs[i][1]);
+        if (i == 2)
+            assert_values("n", "bdf");
+    }
+    for (size_t i = 0; i < ARRAY_LEN(gone); i++)
+        drop(gone[i]);
+    memindex_sweep(&ix);
+    assert_true(ix.names.count == 1 && ix.entries.count == 4 && ix.text_bytes == 9);
+    assert_values("n", "cdef");
+    assert_values("x", "");
+    assert_values("unknown", "");
+    assert_true(!memindex_entry(&ix, STR("n"), STR("b")) && !memindex_entry(&ix, STR("n"), STR("z")) && !memindex_entry(&ix, STR("z"), STR("d")));
+    for (size_t i = 0; i < ARRAY_LEN(gone); i++)
+        memindex_release_symbols(&ix, series[gone[i]].pairs, 1);
+    assert_int_equal(ix.text_bytes, 5);
+}
+
+static void the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there(void **state)
+{
+    struct label v[LABELS];
+    (void)state;
+    for (size_t i = 0; i < LABELS; i++)
+        v[i] = (struct label){ str_of("abcdefghijklmnopqrstuvwxyz0123456789" + i, 1), STR("value") };
+    for (uint32_t slot = 0; slot < 2; slot++)
+        add(slot, slot, (struct labels){ v, LABELS });
+    for (size_t i = 0; i < RECENT_PAIRS; i++)
+        assert_true(ix.recent[i].known && ix.recent[i].entry == memindex_entry(&ix, v[i].name, v[i].value));
+    drop(0);
+    drop(1);
+    memindex_sweep(&ix);
+    add(2, 2, (struct labels){ v, LABELS });
+    drop(2);
+    memindex_sweep(&ix);
+    memindex_intern(&ix, (struct labels){ v, LABELS }, series[3].pairs);
+    for (uint32_t slot = 0; slot < 4; slot++)
+        memindex_release_symbols(&ix, series[slot].pairs, LABELS);
+    assert_int_equal(symtab_count(ix.symbols), 0);
+    add_pair(0, 0, "a", "value");
+
+    /* Interned in one order and added in another. */
+    struct sym_pair first, second;
+    memindex_intern(&ix, (struct labels){ &(struct label){ STR("b"), STR("value") }, 1 }, &first);
+    memindex_intern(&ix, (struct labels){ &(struct label){ STR("a"), STR("other") }, 1 }, &second);
+    add_pair(1, 1, "a", "value");
+    memindex_add(&ix, 2, 2, &first, 1);
+    memindex_add(&ix, 3, 3, &second, 1);
+    assert_int_equal(memindex_entry(&ix, STR("a"), STR("value"))->ids.n, 2);
+}
+
+static bool is_long(const void *arg, struct str value)
+{
+    (void)arg;
+    return value.n > 1;
+}
+
+static void a_prefix_selects_a_range_of_the_values(void **state)
+{
+    static const char *const values[] = { "c", "ba", "a", "b", "bb", "cb" };
+    static const struct {
+        const char *name, *prefix;
+        value_wanted *wanted;
+        const char *ids;
+    } cases[] = { { "n", "b", NULL, "314" }, { "n", "b", is_long, "14" }, { "n", "a", NULL, "2" },     { "n", "c", NULL, "05" }, { "n", "d", NULL, "" },
+                  { "n", "", NULL, "012345" }, { "n", "", is_long, "145" }, { "b", "", NULL, "" },     { "z", "", NULL, "" },    { "z", "b", NULL, "" } };
+    struct arena a;
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (uint32_t i = 0; i < ARRAY_LEN(values); i++)
+        add_pair(i, i, "n", values[i]);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct value_list l = { .arena = &a };
+        char ids[8] = "";
+        assert_true(ix.source.ops->values(&ix.source, str_c(cases[i].name), str_c(cases[i].prefix), cases[i].wanted, NULL, &l, &err));
+        for (size_t k = 0; k < l.n && postings_next(l.v[k]); k++)
+            ids[k] = (char)('0' + l.v[k]->at);
+        assert_string_equal(ids, cases[i].ids);
+    }
+    arena_deinit(&a);
+}
+
+static void each_name_and_value_counts_for_the_hash(void **state)
+{
+    const struct label v[] = { { STR("a"), STR("b") }, { STR("a"), STR("c") }, { STR("c"), STR("b") }, { STR("a"), STR("b") }, { STR("a"), STR("b") } };
+    (void)state;
+    assert_int_equal(labels_hash32((struct labels){ v, 1 }), labels_hash32((struct labels){ v + 4, 1 }));
+    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }), labels_hash32((struct labels){ v + 1, 1 }));
+    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }), labels_hash32((struct labels){ v + 2, 1 }));
+    assert_int_not_equal(labels_hash32((struct labels){ v, 2 }), labels_hash32((struct labels){ v + 3, 2 }));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_hash_leads_to_its_series_whatever_collided_with_them, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_table_doubles_when_three_quarters_are_used, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty, setup, teardown),
+        cmocka_unit_test_setup_teardown(values_and_names_go_with_their_last_series_sorted_or_not, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_prefix_selects_a_range_of_the_values, setup, teardown),
+        cmocka_unit_test_setup_teardown(each_name_and_value_counts_for_the_hash, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
