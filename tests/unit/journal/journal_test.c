@@ -847,6 +847,170 @@ static void a_dropped_segment_is_let_go_unsynced(void **state)
     buf_deinit(&seen);
 }
 
+/* ---- the calls of the disk, one by one ---- */
+
+static struct {
+    struct fs real;
+    struct buf calls;
+    struct str failing; /* letters of calls, each of which fails once, in this order */
+} spy;
+
+static bool goes(char call, struct err *err)
+{
+    const bool fails = spy.failing.n && spy.failing.p[0] == call;
+    spy.failing = str_from(spy.failing, fails);
+    buf_printf(&spy.calls, "%c%s", call, fails ? "!" : "");
+    return !fails || err_set(err, ERR_IO, "no");
+}
+
+static bool spy_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+{
+    return goes(flags & FS_CREATE ? path.p[path.n - 1] : 'O', err) && spy.real.open(fs, path, flags, f, err);
+}
+
+static bool spy_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n, struct err *err)
+{
+    return goes('W', err) && spy.real.write(fs, f, at, p, n, err);
+}
+
+static bool spy_sync(struct fs *fs, struct fs_file *f, struct err *err)
+{
+    return goes('S', err) && spy.real.sync(fs, f, err);
+}
+
+static bool spy_truncate(struct fs *fs, struct fs_file *f, uint64_t size, struct err *err)
+{
+    return goes('T', err) && spy.real.truncate(fs, f, size, err);
+}
+
+static bool spy_map(struct fs *fs, struct fs_file *f, struct fs_map *map, struct err *err)
+{
+    return goes('M', err) && spy.real.map(fs, f, map, err);
+}
+
+static bool spy_sync_dir(struct fs *fs, struct str path, struct err *err)
+{
+    return goes('D', err) && spy.real.sync_dir(fs, path, err);
+}
+
+static bool spy_remove(struct fs *fs, struct str path, struct err *err)
+{
+    return goes('R', err) && spy.real.remove(fs, path, err);
+}
+
+static bool spy_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
+{
+    return goes('L', err) && spy.real.list(fs, path, out, err);
+}
+
+static void spy_on(struct fs *fs)
+{
+    spy.real = *fs;
+    fs->open = spy_open;
+    fs->write = spy_write;
+    fs->sync = spy_sync;
+    fs->truncate = spy_truncate;
+    fs->map = spy_map;
+    fs->sync_dir = spy_sync_dir;
+    fs->remove = spy_remove;
+    fs->list = spy_list;
+}
+
+static bool take_step(struct memfs *m, struct journal **j, char step, struct err *err)
+{
+    struct journal_stats stats;
+    struct buf seen = { 0 };
+    bool ok = true;
+    if (step == 'w' || step == 'u') {
+        append(*j, 1, "x");
+        ok = flush(*j, step == 'w', err);
+    } else if (step == 's') {
+        ok = journal_sync(*j, err);
+    } else if (step == 'r') {
+        buf_u64(&spy.calls, journal_rotate(*j));
+    } else if (step == 'd') {
+        ok = journal_drop(*j, journal_rotate(*j), err);
+    } else if (step == 'g') {
+        memfs_put(m, STR("data/journal.0"), STR("garbage"));
+    } else {
+        journal_close(*j);
+        ok = journal_open(j, memfs_fs(m), STR("data"), NULL, collect, &seen, &stats, err);
+        buf_printf(&spy.calls, "=%d/%d/%d", (int)stats.segments, (int)stats.records, (int)stats.lost_bytes);
+    }
+    buf_deinit(&seen);
+    return ok;
+}
+
+/* Steps: o opens, w writes a record with a sync and u without, s syncs, r rotates, d drops all, g puts garbage into segment 0.
+ * Calls: a digit makes that segment; Open, Write, Sync, Truncate, Map, sync the Directory, Remove, List. */
+static void each_failure_of_the_disk_is_told_and_mended_by_the_next_write(void **state)
+{
+    static const char *const cases[][3] = {
+        { "owwusso", "", "L=0/0/0 D0WSD WS W S  LOMS=1/3/0" },
+        { "ouruso", "", "L=0/0/0 D0W 1 SD1W SD LOMSOMS=2/2/0" },
+        { "osw", "", "L=0/0/0 D 0WSD" },
+        { "owwo", "0", "L=0/0/0 D0!(journal: no) 0WSD LOMS=1/2/0" },
+        { "owwo", "W", "L=0/0/0 D0W!TSD(journal: no) WS LOMS=1/2/0" },
+        { "owwo", "WT", "L=0/0/0 D0W!T!(journal: no) TWSD LOMS=1/2/0" },
+        { "owwwo", "WTT", "L=0/0/0 D0W!T!(journal: no) T!(journal: no) TWSD LOMS=1/3/0" },
+        { "owwo", "S", "L=0/0/0 D0WS!TSD(journal: no) WS LOMS=1/2/0" },
+        { "oswwo", "WDD", "L=0/0/0 D 0W!TSD!(journal: no) WSD!TSD(journal: no) LOMS=1/0/0" },
+        { "owwo", "D", "L=0/0/0 D!(journal: no) D0WSD LOMS=1/2/0" },
+        { "ouwwo", "S", "L=0/0/0 D0W WS!TSD(journal: no) 1WSD LOMSOMS=2/3/0" },
+        { "ouswwo", "S", "L=0/0/0 D0W S!(journal: no) (journal: an earlier sync of this segment failed) SD1WSD LOMSOMS=2/3/0" },
+        { "ourwo", "S", "L=0/0/0 D0W 1 S!1WSD LOMSOMS=2/2/0" },
+        { "ouwrwo", "S", "L=0/0/0 D0W WS!TSD(journal: no) 2 1WSD2WSD LOMSOMSOMS=3/3/0" },
+        { "owrwddo", "R", "L=0/0/0 D0WSD 1 1WSD LR!(journal: no) LRR L=0/0/0" },
+        { "oudso", "", "L=0/0/0 D0W LR D L=0/0/0" },
+        { "owgww", "", "L=0/0/0 D0WSD  (journal: data/journal.0 was cut short) 1WSD" },
+        { "o", "L", "L!=0/0/0(no)" },
+        { "go", "", " LOMTS=1/0/7" },
+        { "go", "O", " LO!OMS=1/0/7" },
+        { "go", "OO", " LO!O!=0/0/0(journal segment data/journal.0: no)" },
+        { "go", "M", " LOM!=0/0/0(journal segment data/journal.0: no)" },
+        { "go", "T", " LOMT!=0/0/7(journal segment data/journal.0: no)" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct memfs *m = memfs_new();
+        struct journal *j = NULL;
+        memfs_put(m, STR("data/silences"), STR("not ours"));
+        spy_on(memfs_fs(m));
+        spy.failing = str_c(cases[i][1]);
+        for (const char *step = cases[i][0]; *step; step++) {
+            struct err err = { 0 };
+            buf_c(&spy.calls, step == cases[i][0] ? "" : " ");
+            if (!take_step(m, &j, *step, &err))
+                buf_printf(&spy.calls, "(%s)", err.text);
+        }
+        if (strcmp(spy.calls.p, cases[i][2]) != 0)
+            fail_msg("%s, %s: %s", cases[i][0], cases[i][1], spy.calls.p);
+        journal_close(j);
+        buf_deinit(&spy.calls);
+        memfs_free(m);
+    }
+}
+
+static bool list_too_many(struct fs *fs, struct str path, struct buf *out, struct err *err)
+{
+    (void)fs, (void)path, (void)err;
+    for (int i = 0; i <= 100000; i++)
+        buf_append(out, "journal.1", sizeof "journal.1");
+    return true;
+}
+
+static void a_start_refuses_more_than_100000_segments(void **state)
+{
+    struct fs fs = { .list = list_too_many };
+    struct journal *j;
+    struct journal_stats stats;
+    struct err err = { 0 };
+    (void)state;
+    assert_false(journal_open(&j, &fs, STR("data"), NULL, collect, NULL, &stats, &err));
+    assert_true(!j && err.code == ERR_LIMIT);
+    assert_string_equal(err.text, "more than 100000 segments");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -879,6 +1043,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(failures_use_up_no_further_segments_and_keep_the_last_ticket, setup, teardown),
         cmocka_unit_test_setup_teardown(what_was_proposed_is_written_also_to_a_dropped_segment, setup, teardown),
         cmocka_unit_test_setup_teardown(a_dropped_segment_is_let_go_unsynced, setup, teardown),
+        cmocka_unit_test(each_failure_of_the_disk_is_told_and_mended_by_the_next_write),
+        cmocka_unit_test(a_start_refuses_more_than_100000_segments),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
