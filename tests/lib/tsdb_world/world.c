@@ -379,6 +379,19 @@ static void head(void)
     store_say(&out);
 }
 
+/* What the head keeps for readers and for the log. */
+static void kept(void)
+{
+    struct head *h = &store.db->head;
+    size_t commits = 0, pushed_out = 0;
+    for (uint32_t slot = 0; slot < head_slots(h); slot++)
+        commits += (size_t)(head_at(h, slot)->commit[0] != 0) + (head_at(h, slot)->commit[1] != 0);
+    for (size_t i = 0; i < STRIPES; i++)
+        pushed_out += h->stripes[i].old_count;
+    scenario_say("%zu commits in series and %zu beside them, %zu dropped files, %zu references", commits, pushed_out, h->mapper.dropped_count,
+                 (size_t)h->kept_refs.count);
+}
+
 static void blocks(void)
 {
     const struct strs metas = storage_block_metas(tsdb_storage(store.db), scenario_arena());
@@ -465,7 +478,7 @@ static const struct scenario_verb store_verbs[] = {
     { "kill", kill_store },  { "reconfigure", reconfigure }, { "hold", hold },       { "maintain", do_work },
     { "delete", do_work },   { "clean", do_work },           { "snapshot", do_work }, { "catch-up", do_work },
     { "failing", failing },  { "head", head },               { "blocks", blocks },   { "holes", holes },
-    { "status", status },    { "metrics", metrics },         { 0 },
+    { "status", status },    { "metrics", metrics },         { "kept", kept },        { 0 },
 };
 
 /* ---- after each step ---- */
