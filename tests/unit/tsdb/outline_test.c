@@ -136,12 +136,36 @@ static void windows_become_longer_where_there_would_be_more_than_65536(void **st
     memory_storage_free(st);
 }
 
+static void a_metric_goes_on_behind_the_series_that_filled_a_piece(void **state)
+{
+    struct storage *st = memory_storage_new();
+    struct outline o = { 0 };
+    (void)state;
+    give(st, 0, 0, 110000, 1);
+    give(st, 1, 5, 2, 1);
+    for (int i = 0; i < 10; i++)
+        note(&o, 0, 1, 0, 109999);
+    note(&o, 1, 2, 0, 5);
+    struct outline_reader *r = outline_reader_new(st, &o, 7, &(struct tail_place){ 7, 0 });
+    struct tail_batch b;
+    struct err err = { 0 };
+    size_t samples[3] = { 0 };
+    for (bool got = true; got;) {
+        assert_true(outline_reader_next(r, &b, &got, &err));
+        samples[b.series_count ? b.series->ref : 0] += b.samples_count;
+    }
+    assert_true(samples[1] == 10 * 110000 && samples[2] == 1);
+    outline_reader_free(r);
+    memory_storage_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(it_is_the_newest_time_and_differences_under_a_checksum),
         cmocka_unit_test(a_series_is_read_between_its_times_under_each_of_its_references),
         cmocka_unit_test(windows_become_longer_where_there_would_be_more_than_65536),
+        cmocka_unit_test(a_metric_goes_on_behind_the_series_that_filled_a_piece),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
