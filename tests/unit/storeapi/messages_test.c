@@ -2,6 +2,9 @@
 #include "storeapi/messages.h"
 
 #include "base/base64.h"
+#include "base/mem.h"
+#include "lib/pb_text.h"
+#include "lib/scenario.h"
 #include "wire/pb.h"
 
 #include <setjmp.h>
@@ -115,6 +118,126 @@ static void shards_share_the_series(void **state)
     buf_deinit(&shard);
 }
 
+/* ---- verbs: messages are in the text of lib/pb_text.h ---- */
+
+static void say_and_free(struct buf *message)
+{
+    scenario_say("%s", pb_as_text(buf_view(message)));
+    buf_deinit(message);
+}
+
+/* request series|names|values MESSAGE [--hints]: what is read of it, and how that is written */
+static void request(void)
+{
+    static const struct str kinds[] = { STR_INIT("series"), STR_INIT("names"), STR_INIT("values") };
+    const enum store_question kind = (enum store_question)str_index(kinds, STORE_QUESTIONS, scenario_word(1));
+    struct store_request q;
+    struct buf b = { 0 };
+    struct err err;
+    if (store_request_read(scenario_arena(), kind, pb_of_text(scenario_word(2)), &q, &err)) {
+        matchers_write(&b, &q.matchers);
+        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", resolution %lld, aggregates %#x, skip %d, batch %zu, shard %s.",
+                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort, STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates,
+                     q.skip_chunks, q.batch, pb_as_text(q.shard_of));
+        if (scenario_has("hints"))
+            q.hints = (struct select_hints){ .step_ms = 7, .range_ms = 8, .function = STR("sum"), .grouping = kinds, .grouping_count = 2, .by = true };
+        buf_reset(&b);
+        store_request_write(&b, q.kind, &q);
+        say_and_free(&b);
+    } else {
+        scenario_say_err(&err);
+    }
+    store_request_deinit(&q);
+}
+
+/* shard SHARD_INFO LABELS...: which of the series are wanted */
+static void shard(void)
+{
+    const struct store_request q = { .shard_of = pb_of_text(scenario_word(1)) };
+    for (size_t i = 2; scenario_word(i).n; i++)
+        if (store_request_wants(&q, scenario_labels(scenario_word(i))))
+            scenario_say("%s", scenario_word(i).p);
+}
+
+static bool say_series(void *arg, const struct store_series *s, struct err *err)
+{
+    (void)arg;
+    scenario_say("series %s", scenario_show(s->labels));
+    return !labels_has(s->labels, STR("stop")) || err_set(err, ERR_LIMIT, "enough");
+}
+
+static void say_warning(void *arg, struct str text)
+{
+    (void)arg;
+    scenario_say("warning %.*s", STR_ARG(text));
+}
+
+static void frame(void)
+{
+    struct err err;
+    if (!store_frame_read(scenario_arena(), pb_of_text(scenario_word(1)), &(struct store_frame_calls){ say_series, say_warning, NULL }, &err))
+        scenario_say_err(&err);
+}
+
+/* chunks SERIES [--ordered]: each is read, and written again */
+static void chunks(void)
+{
+    struct store_chunks all = { 0 };
+    struct store_chunk c;
+    struct str rest = pb_of_text(scenario_word(1));
+    bool failed = false;
+    while (store_chunk_next(&rest, &c, &failed))
+        store_chunks_add(&all, &c);
+    if (scenario_has("ordered"))
+        store_chunks_order(&all);
+    for (size_t i = 0; i < all.n; i++) {
+        struct buf b = { 0 };
+        store_chunk_write(&b, &all.v[i]);
+        assert_int_equal(b.p[b.n], 0);
+        say_and_free(&b);
+    }
+    if (failed)
+        scenario_say("damaged, %zu bytes are left", rest.n);
+    mem_free(all.v);
+}
+
+static void texts(void)
+{
+    struct strs found, warnings;
+    struct buf b = { 0 };
+    struct err err;
+    if (!store_texts_read(scenario_arena(), pb_of_text(scenario_word(1)), &found, &warnings, &err)) {
+        scenario_say_err(&err);
+        return;
+    }
+    store_texts_write(&b, &found, &warnings);
+    say_and_free(&b);
+}
+
+/* info MESSAGE: it is read, and written again */
+static void info(void)
+{
+    struct store_info i;
+    struct buf b = { 0 };
+    struct err err;
+    if (!store_info_read(scenario_arena(), pb_of_text(scenario_word(1)), &i, &err)) {
+        scenario_say_err(&err);
+        return;
+    }
+    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d", i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars,
+                 i.has_query, i.has_status);
+    store_info_write(&b, &i);
+    say_and_free(&b);
+}
+
+static void nothing(void)
+{
+}
+
+static const struct scenario_verb verbs[] = {
+    { "request", request }, { "shard", shard }, { "frame", frame }, { "chunks", chunks }, { "texts", texts }, { "info", info }, { 0 },
+};
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -123,5 +246,7 @@ int main(void)
         cmocka_unit_test(who_a_store_is),
         cmocka_unit_test(shards_share_the_series),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    static const char *const paths[] = { "tests/unit/storeapi/messages.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths) || failed;
 }
