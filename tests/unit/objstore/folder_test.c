@@ -2,6 +2,7 @@
 #include "objstore/bucket.h"
 
 #include "lib/memfs.h"
+#include "lib/spy_bucket.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -105,6 +106,88 @@ static void one_that_is_stopped_does_nothing(void **state)
     memfs_free(disk);
 }
 
+/* ---- verbs: on a disk that tells and fails ---- */
+
+static struct bucket *in_folder;
+
+static void say_failure(bool ok, const struct err *err)
+{
+    if (!ok)
+        scenario_say_err(err);
+}
+
+static void folder(void)
+{
+    bucket_free(in_folder);
+    in_folder = bucket_in_folder(site.fs, scenario_word(1));
+}
+
+/* put NAME TEXT; upload NAME PATH; download NAME PATH; delete NAME */
+static void change(void)
+{
+    const struct str verb = scenario_word(0), name = scenario_word(1), other = scenario_word(2);
+    struct err err;
+    say_failure(str_eq(verb, STR("put"))        ? bucket_put(in_folder, name, other, &err)
+                : str_eq(verb, STR("upload"))   ? bucket_put_file(in_folder, name, site.fs, other, &err)
+                : str_eq(verb, STR("download")) ? bucket_get_file(in_folder, name, site.fs, other, &err)
+                                                : bucket_remove(in_folder, name, &err),
+                &err);
+}
+
+/* get NAME [--at=N] [--bytes=N]: how many bytes, and the last ten */
+static void get(void)
+{
+    struct buf out = { 0 };
+    struct err err;
+    say_failure(bucket_get(in_folder, scenario_word(1), (uint64_t)scenario_number("at", 0), (uint64_t)scenario_number("bytes", -1), &out, &err), &err);
+    scenario_say("%zu bytes: %s.", out.n, str_from(buf_view(&out), out.n > 10 ? out.n - 10 : 0).p);
+    buf_deinit(&out);
+}
+
+static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
+{
+    (void)arg;
+    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes, (long long)o->modified_ms);
+    return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
+}
+
+static void head(void)
+{
+    struct bucket_object o = { .name = scenario_word(1) };
+    struct err err;
+    say_failure(bucket_stat(in_folder, o.name, &o, &err) && say_object(NULL, &o, &err), &err);
+}
+
+/* list FOLDER [--recursive] [--one] */
+static void list(void)
+{
+    struct err err;
+    say_failure(bucket_list(in_folder, scenario_word(1), scenario_has("recursive"), say_object, NULL, &err), &err);
+}
+
+static void stop(void)
+{
+    bucket_stop(in_folder);
+}
+
+static void begin(void)
+{
+    spy_bucket_begin();
+    site.stop = stop;
+    in_folder = bucket_in_folder(site.fs, STR("b"));
+}
+
+static void end(void)
+{
+    bucket_free(in_folder);
+    spy_bucket_end();
+}
+
+static const struct scenario_verb verbs[] = {
+    { "folder", folder }, { "put", change }, { "upload", change }, { "download", change }, { "delete", change },
+    { "get", get },       { "head", head },  { "list", list },     SPY_BUCKET_VERBS,       { 0 },
+};
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -112,5 +195,7 @@ int main(void)
         cmocka_unit_test(a_prefix_is_not_seen),
         cmocka_unit_test(one_that_is_stopped_does_nothing),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    static const char *const paths[] = { "tests/unit/objstore/folder.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths) || failed;
 }
