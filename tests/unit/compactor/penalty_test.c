@@ -37,10 +37,60 @@ static void a_replica_is_left_only_when_it_is_silent(void **state)
     arena_deinit(&arena);
 }
 
+/* Times in ms, until a 0; a's samples have the value 1. In `want` those of b are negative. */
+static void expect(const int64_t *a, const int64_t *b, const int64_t *want)
+{
+    struct raw_samples x = { 0 }, y = { 0 }, out = { 0 };
+    size_t n = 0;
+    for (; *a; a++)
+        raw_samples_push(&x, &(struct raw_sample){ .t = *a - 2, .v = 1 }); /* also before the epoch */
+    for (; *b; b++)
+        raw_samples_push(&y, &(struct raw_sample){ .t = *b - 2 });
+    penalty_merge(&x, &y, NULL, &out);
+    for (; want[n]; n++)
+        assert_true(n < out.n && want[n] == (out.v[n].v ? 1 : -1) * (out.v[n].t + 2));
+    assert_int_equal(out.n, n);
+    raw_samples_deinit(&x);
+    raw_samples_deinit(&y);
+    raw_samples_deinit(&out);
+}
+#define TIMES(...) ((const int64_t[]){ __VA_ARGS__, 0 })
+
+static void a_penalty_ends_to_the_millisecond(void **state)
+{
+    (void)state;
+    expect(TIMES(1), TIMES(1, 5001, 5002, 5003), TIMES(1, -5002, -5003));
+    expect(TIMES(2, 5001, 5002, 5003), TIMES(1), TIMES(-1, 5002, 5003));
+    expect(TIMES(100, 200), TIMES(9000), TIMES(100, 200, -9000));
+    expect(TIMES(1, 10001), TIMES(2, 10002, 30001, 30002), TIMES(1, 10001, -30002));
+}
+
+static void a_histogram_after_a_change_of_replica_may_be_a_reset(void **state)
+{
+    (void)state;
+    const struct float_histogram h = { .hint = RESET_NO };
+    struct raw_sample a[] = { { .t = 0, .fh = &h }, { .t = 1, .fh = &h }, { .t = 20000, .fh = &h } }, b[] = { { .t = 9000, .fh = &h }, { .t = 9001, .fh = &h } };
+    static const enum counter_reset_hint want[] = { RESET_NO, RESET_NO, RESET_UNKNOWN, RESET_NO };
+    struct raw_samples out = { 0 };
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    for (int swapped = 0; swapped < 2; swapped++) {
+        const struct raw_samples runs[] = { { .v = a, .n = 3 }, { .v = b, .n = 2 } };
+        penalty_merge(&runs[swapped], &runs[!swapped], &arena, &out);
+        assert_int_equal(out.n, ARRAY_LEN(want));
+        for (size_t i = 0; i < out.n; i++)
+            assert_int_equal(out.v[i].fh->hint, want[i]);
+    }
+    raw_samples_deinit(&out);
+    arena_deinit(&arena);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_replica_is_left_only_when_it_is_silent),
+        cmocka_unit_test(a_penalty_ends_to_the_millisecond),
+        cmocka_unit_test(a_histogram_after_a_change_of_replica_may_be_a_reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

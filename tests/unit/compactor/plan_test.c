@@ -124,6 +124,120 @@ static void wide_blocks_are_downsampled_once(void **state)
     assert_false(plan_downsample(&raw, NULL, &to_ms));
 }
 
+static void the_first_run_of_overlaps_comes_before_all(void **state)
+{
+    (void)state;
+    static const char *const rows[][2] = {
+        { "0-2 1-3", "overlap 0-2 1-3" },
+        { "0-9 1-2 3-4 9-10", "overlap 0-9 1-2 3-4" },
+        { "0-2 2-4 3-6 5-7 7-9 8-10", "overlap 2-4 3-6 5-7" },
+        { "0-2 1-3!", "nothing" },
+        { "0-2! 1-3!", "nothing" },
+        { "0-1 1-2 2-4", "compact 0-1 1-2" },
+        { "0-4 4-8 8-10!", "compact 0-4 4-8" },
+        { "0-2! 2-4 4-6 6-8! 8-10", "compact 2-4 4-6" },
+        { "0-2x 2-4 4-8 8-12 12-16 16-18", "compact 8-12 12-16" },
+        { "0-2 2-4 4-9 9-10", "compact 0-2 2-4" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        expect(rows[i][0], rows[i][1], &(struct plan_options){ .level_max = 4 });
+    expect("0-1 1-2 2-4", "compact 0-1 1-2", &(struct plan_options){ .level_max = 1 });
+    expect("0-1 1-2 2-4", "nothing", &(struct plan_options){ .level_max = 0 });
+    assert_int_equal(plan_next(NULL, 0, &(struct plan_options){ 0 }).kind, PLAN_NOTHING);
+}
+
+static void overlaps_are_named_by_their_first_two(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *blocks;
+        int a, b; /* -1: none */
+    } rows[] = {
+        { "0-2 2-4 4-6", -1, -1 }, { "0-2 2-4 3-6", 1, 2 }, { "0-2 1-3! 2-4", -1, -1 }, { "0-9! 1-3 2-4", 1, 2 }, { "0-4 4-4 3-5", 0, 2 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct set set;
+        const struct bucket_block *a = NULL, *b = NULL;
+        read_blocks(&set, rows[i].blocks);
+        assert_int_equal(plan_overlap(set.v, set.n, &a, &b), rows[i].a >= 0);
+        assert_true(rows[i].a < 0 || (a == set.v[rows[i].a] && b == set.v[rows[i].b]));
+    }
+}
+
+/* Of a set that the test has changed: n blocks from the index `first` on. */
+static void expect_of(struct set *set, const struct plan_options *o, enum plan_kind kind, size_t first, size_t n)
+{
+    struct plan p = plan_next(set->v, set->n, o);
+    assert_int_equal(p.kind, kind);
+    assert_int_equal(p.n, n);
+    assert_true(n == 0 || p.v[0] == set->v[first]);
+    mem_free(p.v);
+}
+
+static void windows_are_aligned_to_the_epoch_before_it_too(void **state)
+{
+    (void)state;
+    struct set set;
+    read_blocks(&set, "2-4 4-8 8-10 10-12");
+    for (size_t i = 0; i < set.n; i++) {
+        set.v[i]->meta.mint -= 8 * HOUR;
+        set.v[i]->meta.maxt -= 8 * HOUR;
+    }
+    expect_of(&set, &(struct plan_options){ .level_max = 2 }, PLAN_COMPACT, 0, 2);
+}
+
+static void a_wide_block_with_much_deleted_is_compacted_alone(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *blocks;
+        size_t deleted_in;
+        uint64_t series; /* of which one has a tombstone */
+        int level_max;
+        bool compacted;
+    } rows[] = {
+        { "0-8 400-408 900-902", 0, 18, 4, true },  { "0-8 400-408 900-902", 0, 19, 4, false }, { "0-8 400-408 900-902", 1, 0, 4, true },
+        { "0-8 400-407 900-902", 0, 0, 4, false },  { "0-8 400-408", 1, 0, 4, false },          { "0-8 400-408!", 0, 0, 4, true },
+        { "0-8! 400-408", 0, 0, 4, false },         { "0-2 400-402", 0, 0, 2, true },           { "0-2 400-402", 0, 0, 3, false },
+        { "0-1 400-402", 0, 0, 1, false },          { "0-1 400-402", 0, 0, 0, true },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct set set;
+        read_blocks(&set, rows[i].blocks);
+        set.v[rows[i].deleted_in]->meta.stats = (struct block_stats){ .series = rows[i].series, .tombstones = 1 };
+        expect_of(&set, &(struct plan_options){ .level_max = rows[i].level_max }, rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in,
+                  rows[i].compacted);
+    }
+}
+
+static void the_biggest_index_so_far_is_named(void **state)
+{
+    (void)state;
+    struct thanos_file files[] = { { .name = STR("chunks/000001"), .size_bytes = 9999 }, { .name = STR("index"), .size_bytes = 300 } };
+    struct set set;
+    read_blocks(&set, "0-2 2-4 4-6 6-8 8-10");
+    set.v[1]->thanos = (struct thanos_meta){ .files = files, .files_count = 2 };
+    set.v[2]->thanos = set.v[1]->thanos;
+    set.v[3]->thanos = (struct thanos_meta){ .files = files + 1 }; /* it does not say: all its bytes count */
+    set.v[3]->size_bytes = 1000;
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 800 }, PLAN_TOO_BIG, 1, 1);
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2000 }, PLAN_TOO_BIG, 3, 1); /* 85 % */
+    expect_of(&set, &(struct plan_options){ .level_max = 4, .index_bytes_max = 2001 }, PLAN_COMPACT, 0, 4);
+}
+
+static void each_resolution_has_its_width(void **state)
+{
+    (void)state;
+    struct bucket_block b = { .meta = { .mint = HOUR, .maxt = 241 * HOUR }, .thanos.resolution_ms = RESOLUTION_5M };
+    int64_t to_ms;
+    assert_true(plan_downsample(&b, NULL, &to_ms)); /* nothing covers a block without sources */
+    b.meta.mint++;
+    assert_false(plan_downsample(&b, NULL, &to_ms));
+    b.meta.mint = 0;
+    b.thanos.resolution_ms = RESOLUTION_1H;
+    assert_false(plan_downsample(&b, NULL, &to_ms));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -131,6 +245,12 @@ int main(void)
         cmocka_unit_test(marked_blocks_split_their_window),
         cmocka_unit_test(an_index_that_would_become_too_big_is_named),
         cmocka_unit_test(wide_blocks_are_downsampled_once),
+        cmocka_unit_test(the_first_run_of_overlaps_comes_before_all),
+        cmocka_unit_test(overlaps_are_named_by_their_first_two),
+        cmocka_unit_test(windows_are_aligned_to_the_epoch_before_it_too),
+        cmocka_unit_test(a_wide_block_with_much_deleted_is_compacted_alone),
+        cmocka_unit_test(the_biggest_index_so_far_is_named),
+        cmocka_unit_test(each_resolution_has_its_width),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
