@@ -4,6 +4,8 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "block/rechunk.h"
+#include "lib/samples_text.h"
+#include "lib/scenario.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -162,6 +164,71 @@ static void functions_say_what_they_want(void **state)
     assert_int_equal(view_resolution(3600000, STR("max_over_time"), 600000), 3600000);
 }
 
+/* ---- verbs: samples are in the text of lib/samples_text.h ---- */
+
+static struct {
+    struct store_chunk v[8];
+    size_t n;
+} given[4];
+static size_t replicas_count;
+
+static void begin(void)
+{
+    memset(given, 0, sizeof given);
+    replicas_count = 1;
+}
+
+static void replica(void)
+{
+    replicas_count++;
+}
+
+/* chunk SAMPLES; chunk [--count=SAMPLES] [--sum=] [--min=] [--max=] [--counter=] */
+static void chunk(void)
+{
+    static const char *const parts[STORE_PARTS] = { "", "count", "sum", "min", "max", "counter" };
+    struct store_chunk *c = &given[replicas_count - 1].v[given[replicas_count - 1].n++];
+    for (size_t i = STORE_PARTS; i-- > 0;) {
+        const struct encoded_chunk e = chunk_of_text(i ? scenario_option(parts[i]) : scenario_word(1));
+        c->parts[i] = (struct aggr_part){ e.encoding, e.bytes };
+        c->mint = e.encoding ? e.mint : c->mint;
+        c->maxt = e.encoding ? e.maxt : c->maxt;
+    }
+}
+
+/* read (by penalty, the first replica's chunks) or splice (by interval) [FUNCTION] [--one-lane] [--from= --to=] [--query-from= --query-to=].
+ * What the columns had before stays. */
+static void read_samples(void)
+{
+    const int64_t mint = scenario_span("from", INT64_MIN), maxt = scenario_span("to", INT64_MAX);
+    const enum view_wish wish = view_wish_of(scenario_word(1));
+    struct view_series v[ARRAY_LEN(given)];
+    struct columns out = { 0 };
+    struct err err;
+    for (size_t i = 0; i < replicas_count; i++)
+        v[i] = (struct view_series){ given[i].v, given[i].n, wish, scenario_span("query-from", INT64_MIN),
+                                     scenario_span("query-to", INT64_MAX), !scenario_has("one-lane"), wish == WISH_COUNTER };
+    columns_push(&out, INT64_MAX, 7);
+    if (str_eq(scenario_word(0), STR("read")) ? view_series_read(v, mint, maxt, &out, &err) : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
+        assert_true(out.n > 0 && out.t[0] == INT64_MAX && out.v[0] == 7);
+        scenario_say("%s", columns_as_text(&(struct columns){ .t = out.t + 1, .v = out.v + 1, .n = out.n - 1, .ht = out.ht, .h = out.h, .hn = out.hn }));
+    } else {
+        scenario_say_err(&err);
+    }
+    columns_deinit(&out);
+}
+
+/* wants FUNCTION [--range=]: of chunks of up to an hour */
+static void wants(void)
+{
+    scenario_say("aggregates %#x, of %lld ms at most", view_aggregates(view_wish_of(scenario_word(1))),
+                 (long long)view_resolution(3600000, scenario_word(1), scenario_span("range", 0)));
+}
+
+static const struct scenario_verb verbs[] = {
+    { "anew", begin }, { "replica", replica }, { "chunk", chunk }, { "read", read_samples }, { "splice", read_samples }, { "wants", wants }, { 0 },
+};
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -173,5 +240,7 @@ int main(void)
         cmocka_unit_test(by_interval_a_reset_is_seen_once),
         cmocka_unit_test(functions_say_what_they_want),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    static const char *const paths[] = { "tests/unit/globalview/dedup.scn", NULL };
+    const int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths) || failed;
 }
