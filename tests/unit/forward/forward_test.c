@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/rng.h"
 #include "forward/forward.h"
 
 static struct labels pairs(struct arena *a, const char *const *texts)
@@ -83,12 +84,50 @@ static void places_are_urls_each_once(void **state)
     arena_deinit(&a);
 }
 
+static void a_queue_keeps_its_order_while_it_wraps_and_grows(void **state)
+{
+    enum { TEXTS = 26 };
+    struct forward_text *t[2 * TEXTS];
+    struct buf body = { 0 }, want = { 0 };
+    struct rng rng;
+    (void)state;
+    rng_seed(&rng, 1);
+    for (size_t i = 0; i < TEXTS; i++)
+        t[i] = t[TEXTS + i] = text((char[]){ (char)('a' + i), 0 });
+    for (size_t capacity = 1; capacity < 40; capacity += 3) {
+        struct forward_queue q = { .capacity = capacity };
+        size_t oldest = 0, next = 0; /* numbers of texts, which come in turn */
+        for (size_t step = 0; step < 60; step++) {
+            const size_t added = rng_u64(&rng) % (2 + step / 3), most = rng_u64(&rng) % 5;
+            const size_t dropped = next + added - oldest > capacity ? next + added - oldest - capacity : 0;
+            assert_int_equal(forward_queue_add(&q, t + next % TEXTS, added), dropped);
+            next += added;
+            oldest += dropped;
+            const size_t taken = next - oldest < most ? next - oldest : most;
+            buf_reset(&body);
+            buf_reset(&want);
+            for (size_t i = 0; i < taken; i++, oldest++)
+                buf_printf(&want, "%c%.*s", i ? ',' : '[', (int)t[oldest % TEXTS]->n, t[oldest % TEXTS]->p);
+            buf_c(&want, taken ? "]" : "[]");
+            assert_int_equal(forward_queue_take(&q, most, &body), taken);
+            assert_string_equal(body.p, want.p);
+        }
+        forward_queue_deinit(&q);
+        assert_true(q.capacity == capacity && q.v == NULL);
+    }
+    for (size_t i = 0; i < TEXTS; i++)
+        forward_text_release(t[i]);
+    buf_deinit(&body);
+    buf_deinit(&want);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(external_labels_are_added_and_the_replica_dropped),
         cmocka_unit_test(a_full_queue_drops_the_oldest),
         cmocka_unit_test(places_are_urls_each_once),
+        cmocka_unit_test(a_queue_keeps_its_order_while_it_wraps_and_grows),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
