@@ -270,6 +270,56 @@ static void a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes(v
     assert_string_equal(err.text, "key 2: key size must be 16, 24 or 32 bytes");
 }
 
+static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state)
+{
+    (void)state;
+    struct buf file = { 0 };
+    struct err err;
+    for (int i = 0; i < 64; i++)
+        buf_printf(&file, "%032d\n", i);
+    struct gossip_keyring *k = gossip_keyring_parse(buf_view(&file), &err);
+    assert_int_equal(gossip_keyring_count(k), 64);
+    gossip_keyring_free(k);
+    buf_printf(&file, "#\n%032d\n", 64);
+    assert_null(gossip_keyring_parse(buf_view(&file), &err));
+    assert_string_equal(err.text, "line 66: too many keys");
+    for (int n = 64; n <= 68; n += 4) {
+        buf_reset(&file);
+        buf_printf(&file, "%032d\n%0*d\n", 0, n, 0);
+        assert_null(gossip_keyring_parse(buf_view(&file), &err));
+        assert_string_equal(err.text, n == 64 ? "line 2: key size must be 16, 24 or 32 bytes" : "line 2: not a key in base64");
+    }
+    buf_deinit(&file);
+}
+
+static void a_state_is_walked_past_unknown_fields_and_up_to_damage(void **state)
+{
+    (void)state;
+    static const struct {
+        struct str bytes;
+        size_t parts;
+        bool bad;
+    } cases[] = {
+        { STR_INIT("\x10\x01\x0a\x00\x12\x01x\x0a\x00\x18\x01"), 2, false },
+        { STR_INIT("\x0a\x00\x08\x01"), 1, true },
+        { STR_INIT("\x0a\x02\x10\x01"), 0, true },
+        { STR_INIT("\x0a\x00\x12\x7f"), 1, true },
+    };
+    struct buf part = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct str rest = cases[i].bytes, key = STR("k"), data = STR("d");
+        size_t parts = 0;
+        bool bad = false;
+        for (; gossip_full_state_next(&rest, &key, &data, &bad); parts++)
+            assert_true(key.n == 0 && data.n == 0);
+        assert_true(parts == cases[i].parts && bad == cases[i].bad && rest.n == 0);
+    }
+    gossip_part_encode(&part, STR_EMPTY, STR("d"));
+    gossip_part_encode(&part, STR("k"), STR_EMPTY);
+    assert_true(str_eq(buf_view(&part), STR("\x12\1d\x0a\1k")));
+    buf_deinit(&part);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -282,6 +332,8 @@ int main(void)
         cmocka_unit_test(a_frame_that_is_not_ours_ends_the_connection),
         cmocka_unit_test(an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_order),
         cmocka_unit_test(a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes),
+        cmocka_unit_test(a_key_file_has_sixty_four_keys_at_most_of_64_characters),
+        cmocka_unit_test(a_state_is_walked_past_unknown_fields_and_up_to_damage),
     };
     crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);
