@@ -184,24 +184,27 @@ static bool is_gone(struct shipper *s, const struct ulid *u)
     return !fs_exists(s->o.fs, PATH("%.*s/%s/" NAME_META, STR_ARG(s->o.dir), u->text));
 }
 
-/* Sets *err if a block that is there cannot be read; the others are in the list all the same. */
-static void list_local(struct shipper *s, struct local *l, struct err *err)
+/* Sets *err if a block that is there cannot be read; the others are in the list all the same, and so is its name if it is done with: forgotten, it
+ * would go again. False: nothing is known of the folder. */
+static bool list_local(struct shipper *s, struct local *l, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
     struct ulid u;
+    struct err why;
     bool listed = s->o.fs->list(s->o.fs, s->o.dir, &names, err);
     for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
         if (!ulid_parse(name, &u))
             continue;
         MEM_RESERVE(l->v, l->capacity, l->n + 1);
-        if (block_meta_read(s->o.fs, PATH("%.*s/%s", STR_ARG(s->o.dir), u.text), &l->v[l->n], err))
+        if (block_meta_read(s->o.fs, PATH("%.*s/%s", STR_ARG(s->o.dir), u.text), &l->v[l->n], &why))
             l->n++;
-        else if (is_gone(s, &u))
-            *err = (struct err){ 0 };
+        else if (!is_gone(s, &u) && !err_copy(err, &why) && !shipper_needs(s, &u))
+            l->v[l->n++] = (struct block_meta){ .ulid = u };
     }
     mem_sort(l->v, l->n, sizeof *l->v, block_meta_cmp);
     buf_deinit(&names);
+    return listed;
 }
 
 /* Blocks that are gone are forgotten. */
@@ -355,8 +358,9 @@ bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool 
     struct err first = { 0 }, own = { 0 };
     *more = false;
     counter_add(&s->stats.rounds, 1);
-    list_local(s, &l, &first);
-    forget(s, &l);
+    const bool listed = list_local(s, &l, &first);
+    if (listed)
+        forget(s, &l);
     count_waiting(s, &l);
     for (size_t i = 0; i < l.n && !*more; i++) {
         if (!shipper_needs(s, &l.v[i].ulid) || ship(s, &l.v[i], external, now, more, &own))
@@ -366,7 +370,7 @@ bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool 
         if (!s->o.go_on || own.code == ERR_CANCELLED)
             break;
     }
-    if (!save(s, l.v, l.n, &own) && first.code == ERR_NONE)
+    if (listed && !save(s, l.v, l.n, &own) && first.code == ERR_NONE)
         first = own;
     count_waiting(s, &l);
     for (size_t i = 0; i < l.n; i++)
