@@ -98,6 +98,7 @@ static void let_go(struct held *h)
     struct bucket_store *s = h->store;
     if (atomic_fetch_sub(&h->count, 1) != 1)
         return;
+    counter_add_shared(&s->stats.dropped, 1);
     if (!is_read(h)) {
         free_held(h);
         return;
