@@ -594,6 +594,71 @@ static void turns_are_in_the_order_of_names_with_64_ghosts_at_most(void **state)
     expect_log(LOG_INFO, "z0 is back");
 }
 
+static void a_look_up_that_ends_after_the_timeout_is_not_taken_and_is_made_again(void **state)
+{
+    (void)state;
+    begin((const char *[]){ "slow:1" }, 1);
+    const uint64_t tag = first(PEER_RESOLVE)->tag;
+    wake_after(15000);
+    assert_int_equal(first(PEER_JOIN_NAME)->addr.ip_bytes, 0);
+    join_result(first(PEER_JOIN_NAME)->tag, true);
+    assert_true(count(PEER_STARTED) == 1 && count(PEER_LOG) == 1);
+    resolved(tag, true, 1, 2u);
+    assert_int_equal(out.count, 0);
+    assert_int_equal(pass(15000, PEER_RESOLVE), 1);
+}
+
+static void empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are(void **state)
+{
+    (void)state;
+    begin((const char *[]){ "a:1", "b:2" }, 2);
+    const uint64_t tag = first(PEER_RESOLVE)->tag;
+    resolved(tag, true, 0);
+    now.ms += 500;
+    resolved(tag + 1, true, 0);
+    wake_after(1500);
+    assert_int_equal(count(PEER_RESOLVE), 2);
+    resolved(tag + 3, true, 0);
+    wake_after(2000);
+    assert_true(count(PEER_RESOLVE) == 1 && first(PEER_RESOLVE)->port == 2);
+    resolved(tag + 2, true, 1, 2u);
+    resolved(tag + 4, false, 0);
+    assert_true(count(PEER_JOIN) == 1 && count(PEER_JOIN_NAME) == 1);
+}
+
+static void of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_turn(void **state)
+{
+    (void)state;
+    begin(NULL, 0);
+    for (unsigned i = 0; i <= 1024; i++) {
+        member(PEER_MEMBER_JOINED, "a", 100 + i);
+        leave("a", true);
+    }
+    assert_int_equal(turns(1, 0).failed_count, 1024); /* without a linger time no turn is kept */
+    for (unsigned round = 0; round < 2; round++) {
+        (void)pass(9999, PEER_JOIN);
+        wake_after(1);
+        for (unsigned i = 0; i < 128; i++)
+            assert_true(out.effects[i].kind == PEER_JOIN && gossip_addr_eq(out.effects[i].addr, addr(101 + 128 * round + i)));
+    }
+}
+
+static void a_refresh_takes_256_addresses_of_a_name(void **state)
+{
+    (void)state;
+    struct gossip_addr addrs[PEER_ADDRS_MAX + 1];
+    for (unsigned i = 0; i < ARRAY_LEN(addrs); i++)
+        addrs[i] = addr(i < PEER_ADDRS_MAX - 1 ? 2 : i);
+    started_with("am:9094");
+    member(PEER_MEMBER_JOINED, "a", 2);
+    (void)pass(14999, PEER_JOIN);
+    wake_after(1);
+    step(&(struct peer_event){ .kind = PEER_RESOLVED, .tag = first(PEER_RESOLVE)->tag, .ok = true, .addrs = addrs, .addrs_count = ARRAY_LEN(addrs) });
+    assert_true(count(PEER_JOIN) == 1 && gossip_addr_eq(first(PEER_JOIN)->addr, addr(PEER_ADDRS_MAX - 1)));
+    join_result(first(PEER_JOIN)->tag, true);
+    expect_log(LOG_DEBUG, "refresh success for 10.0.0.255:9094 why");
+}
+
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -624,6 +689,10 @@ int main(void)
         T(a_failed_address_is_forgotten_six_hours_after_it_failed_last),
         T(intervals_of_zero_switch_their_tasks_off),
         T(turns_are_in_the_order_of_names_with_64_ghosts_at_most),
+        T(a_look_up_that_ends_after_the_timeout_is_not_taken_and_is_made_again),
+        T(empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are),
+        T(of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_turn),
+        T(a_refresh_takes_256_addresses_of_a_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,230 @@
+/* Who is chosen to be told, in which form, and what waits for them. */
+#include "unit/gossip/one_node.h"
+
+static struct one o;
+
+static int start(void **state)
+{
+    (void)state;
+    one_new(&o);
+    one_no_probes(&o);
+    return 0;
+}
+
+static int stop(void **state)
+{
+    (void)state;
+    one_free(&o);
+    return 0;
+}
+
+/* ---- who ---- */
+
+static bool is_other(const struct gossip *g, const struct node *n, const void *arg)
+{
+    (void)arg;
+    return n != g->self;
+}
+
+static void each_is_picked_as_often_and_nobody_twice_among_few_or_many(void **state)
+{
+    (void)state;
+    for (unsigned others = 4; others <= 12; others += 8) {
+        unsigned times[12] = { 0 };
+        one_crowd(&o, 0, others, false);
+        for (unsigned round = 0; round < 1000 * others / 2; round++) {
+            struct node *picked[2];
+            assert_int_equal(members_pick(o.g, 2, is_other, NULL, picked), 2);
+            assert_true(picked[0] != picked[1]);
+            times[picked[0]->addr.ip[3] - 100]++;
+            times[picked[1]->addr.ip[3] - 100]++;
+        }
+        for (unsigned i = 0; i < others; i++)
+            assert_in_range(times[i], 890, 1110);
+    }
+}
+
+static void a_shuffle_gives_each_order_as_often(void **state)
+{
+    (void)state;
+    unsigned times[3][3] = { 0 };
+    one_crowd(&o, 0, 2, false);
+    for (unsigned round = 0; round < 6000; round++) {
+        struct node *first = o.g->nodes[0], *second = o.g->nodes[1];
+        members_shuffle(o.g);
+        times[first->at][second->at]++;
+    }
+    for (size_t i = 0; i < 9; i++)
+        assert_in_range(times[i / 3][i % 3], i % 4 ? 890 : 0, i % 4 ? 1110 : 0);
+}
+
+static void newcomers_take_any_place_in_the_list(void **state)
+{
+    (void)state;
+    unsigned last = 0;
+    for (unsigned i = 0; i < 40; i++) {
+        one_crowd(&o, i, 1, false);
+        last += gossip_addr_eq(o.g->nodes[i + 1]->addr, one_addr(100 + i));
+    }
+    assert_in_range(last, 0, 10);
+}
+
+/* ---- in which form ---- */
+
+static void a_node_is_taken_if_each_understands_what_the_other_speaks(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 7 * 7 * 7 + 8; i++) {
+        const unsigned k = i - 7 * 7 * 7;
+        const char protocol[VSN_BYTES] = { (char)(i % 7), (char)(i / 7 % 7), (char)(i / 49) }, delegate[] = { 1, 5, 2, k & 1, k >> 1 & 1, k >> 2 & 1 };
+        const char *v = i < 7 * 7 * 7 ? protocol : delegate;
+        char name[16];
+        snprintf(name, sizeof name, "n%u", i);
+        one_alive_full(&o, str_c(name), one_addr(100 + i), 1, STR_EMPTY, str_of(v, VSN_BYTES));
+        assert_int_equal(one_node_state(&o, name) == GOSSIP_ALIVE,
+                         v[0] <= 2 && v[1] >= 2 && v[2] >= v[0] && v[2] <= v[1] && v[2] >= 1 && v[2] <= 5 && v[3] == 0 && v[5] == 0);
+        one_forget(&o);
+    }
+}
+
+/* Of the last step: a bit for each of the addresses 2 and 3 that got a packet with a checksum, and two above for those without. */
+static unsigned checksums(void)
+{
+    unsigned seen = 0;
+    for (const struct gossip_effect *e = o.out.effects; e < o.out.effects + o.out.count; e++)
+        if (e->kind == GOSSIP_SEND_PACKET)
+            seen |= (e->bytes.p[0] == MSG_HAS_CRC ? 1u : 4u) << (e->addr.ip[3] - 2);
+    return seen;
+}
+
+static void a_packet_has_a_checksum_if_all_who_get_it_read_that(void **state)
+{
+    (void)state;
+    one_tocsin(&o, "new", 2);
+    one_command(&o, GOSSIP_BROADCAST, STR("sil"), STR("x"));
+    assert_int_equal(checksums(), 1);
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("new"), .key = STR("tocsin.x"), .bytes = STR("x") });
+    assert_int_equal(checksums(), 1);
+    one_alive_full(&o, STR("old"), one_addr(3), 1, STR_EMPTY, STR("\1\4\2\0\0\0"));
+    one_pass(&o, 200);
+    assert_int_equal(checksums(), 1 | 8);
+    one_command(&o, GOSSIP_BROADCAST, STR("sil"), STR("y"));
+    assert_int_equal(checksums(), 4 | 8);
+}
+
+static void a_datagram_has_64_kib_at_most(void **state)
+{
+    (void)state;
+    static const char zeros[GOSSIP_PACKET_BYTES_MAX];
+    for (size_t more = 0; more < 2; more++) {
+        one_user(&o, STR("k"), str_of(zeros, GOSSIP_PACKET_BYTES_MAX - 8 + more));
+        assert_int_equal(one_effects(&o, GOSSIP_DELIVER), !more);
+        assert_int_equal(counter_get(&o.stats.packets_dropped_bad), more);
+    }
+    one_packet(&o, one_addr(2), STR_EMPTY);
+    assert_true(counter_get(&o.stats.packets_dropped_bad) == 2 && counter_get(&o.stats.packets_received) == 3);
+}
+
+/* ---- what waits ---- */
+
+static void changes_do_not_wait_for_the_gap_once_they_fill_a_queue(void **state)
+{
+    (void)state;
+    const struct str record = STR("twenty-eight bytes of record");
+    one_tocsin(&o, "t", 2);
+    for (unsigned i = 0; i <= GOSSIP_QUEUE_MAX; i++) { /* the first goes at once, and the gap begins */
+        one_command(&o, GOSSIP_BROADCAST, STR("tocsin.x"), record);
+        assert_int_equal(o.out.count > 0, i % GOSSIP_QUEUE_MAX == 0);
+    }
+    assert_false(timer_is_armed(&o.g->flush_timer.entry));
+}
+
+static void send_long(unsigned number)
+{
+    char bytes[1500] = { 0 };
+    memcpy(bytes, &number, sizeof number);
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = str_of(bytes, sizeof bytes) });
+}
+
+/* Opens the stream, and ends it; returns the number of the message that was written. */
+static unsigned receive_long(uint64_t stream)
+{
+    struct stream_reader r = { .accepted = true };
+    struct str key, data;
+    unsigned number;
+    one_stream(&o, GOSSIP_STREAM_OPENED, stream, STR_EMPTY);
+    buf_str(&r.raw, one_effect(&o, GOSSIP_WRITE)->bytes);
+    assert_true(stream_read(&r, &o.seal) == STREAM_DONE && gossip_part_decode(r.tail, &key, &data));
+    memcpy(&number, data.p, sizeof number);
+    stream_reader_deinit(&r);
+    one_stream(&o, GOSSIP_STREAM_EOF, stream, STR_EMPTY);
+    return number;
+}
+
+static void an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone(void **state)
+{
+    (void)state;
+    enum { WAITING = 20, SENT = GOSSIP_OUTBOX_MAX + 190 };
+    one_tocsin(&o, "t", 2);
+    for (unsigned i = 0; i < WAITING + SENT; i++) {
+        send_long(i);
+        if (i >= WAITING)
+            assert_int_equal(receive_long(1 + 2 * (i - WAITING)), i - WAITING);
+    }
+    assert_int_equal(outbox_backlog(node_find(o.g, STR("t"))), WAITING);
+    one_accuse(&o, MSG_DEAD, "t", "t", 1);
+    for (unsigned i = SENT; i < SENT + GOSSIP_OUTBOX_STREAMS; i++)
+        assert_int_equal(receive_long(1 + 2 * i), i);
+    assert_int_equal(o.g->blob_bytes, 0);
+    one_alive_full(&o, STR("t"), one_addr(2), 2, STR(GOSSIP_META), (struct str){ NULL, 0 });
+    send_long(7);
+    assert_int_equal(receive_long(one_effect(&o, GOSSIP_DIAL)->stream), 7);
+}
+
+static void a_message_that_does_not_fit_beside_the_others_is_counted_under_its_key(void **state)
+{
+    (void)state;
+    const struct str sil = STR("sil");
+    o.g->blob_bytes = GOSSIP_OUTBOX_BYTES_MAX - 10;
+    blob_release(o.g, blob_new(o.g, sil, STR("1234567")));
+    assert_null(blob_new(o.g, sil, STR("12345678")));
+    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 && counter_get(&o.stats.outbox_dropped) == 0);
+    assert_null(blob_new(o.g, STR("tocsin.x"), STR("123")));
+    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 && counter_get(&o.stats.outbox_dropped) == 1);
+    o.g->blob_bytes = 0;
+    assert_null(blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2))); /* not looked at */
+}
+
+static void count_series(void *arg, const struct metric_sample *m)
+{
+    *(unsigned *)arg += strstr(m->desc->name, "oversize") != NULL;
+}
+
+static void upstreams_keys_have_their_series_from_the_start(void **state)
+{
+    (void)state;
+    struct metric_registry *r = metric_registry_new();
+    unsigned series = 0;
+    metric_registry_add(r, gossip_metrics, gossip_metrics_count, &o.stats, NULL, NULL);
+    metric_registry_walk(r, count_series, &series);
+    assert_int_equal(series, 2 * 4);
+    metric_registry_free(r);
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        T(each_is_picked_as_often_and_nobody_twice_among_few_or_many),
+        T(a_shuffle_gives_each_order_as_often),
+        T(newcomers_take_any_place_in_the_list),
+        T(a_node_is_taken_if_each_understands_what_the_other_speaks),
+        T(a_packet_has_a_checksum_if_all_who_get_it_read_that),
+        T(a_datagram_has_64_kib_at_most),
+        T(changes_do_not_wait_for_the_gap_once_they_fill_a_queue),
+        T(an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone),
+        T(a_message_that_does_not_fit_beside_the_others_is_counted_under_its_key),
+        T(upstreams_keys_have_their_series_from_the_start),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
