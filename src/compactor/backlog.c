@@ -41,8 +41,7 @@ void backlog_play(struct backlog *b, const struct plan *p)
     result->meta.stats.tombstones = 0;
     for (size_t i = 1; i < p->n; i++)
         result->meta.maxt = p->v[i]->meta.maxt > result->meta.maxt ? p->v[i]->meta.maxt : result->meta.maxt;
-    size_t at = drop_planned(b, p);
-    at = at < b->n ? at : b->n;
+    const size_t at = drop_planned(b, p);
     memmove(b->v + at + 1, b->v + at, (b->n - at) * sizeof *b->v);
     b->v[at] = result;
     b->n++;

@@ -82,7 +82,6 @@ static struct node *node_add(struct gossip *g, struct str name)
     memcpy(n->name, name.p, name.n);
     n->name_bytes = (uint8_t)name.n;
     n->state = GOSSIP_DEAD;
-    n->changed = g->now;
     MEM_RESERVE(g->nodes, g->nodes_capacity, g->nodes_count + 1);
     n->at = (uint32_t)g->nodes_count;
     g->nodes[g->nodes_count++] = n;
@@ -118,9 +117,6 @@ void members_deinit(struct gossip *g)
         node_free(g, g->nodes[i]);
     mem_free(g->nodes);
     map_deinit(&g->by_name);
-    g->nodes = NULL;
-    g->nodes_count = 0;
-    g->self = NULL;
 }
 
 /* ---- events and broadcasts ------------------------------------------------------------------------------------------ */
@@ -275,7 +271,6 @@ void members_alive(struct gossip *g, const struct msg_alive *m)
             return;
         n = node_add(g, m->node);
         n->addr = addr;
-        memcpy(n->vsn, m->vsn.p, VSN_BYTES);
     }
     count_alive(g, m->node);
     if (n->incarnation && is_far_ahead(n, m->incarnation))

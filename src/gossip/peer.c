@@ -429,7 +429,6 @@ static void resolve(struct peer *p, struct target *t)
 static void first_joins(struct peer *p)
 {
     p->phase = PEER_JOINING;
-    p->retry_at = MONO_NEVER;
     for (size_t i = 0; i < p->targets_count; i++) {
         struct target *t = &p->targets[i];
         for (size_t k = 0; k < t->addrs_count; k++)
@@ -454,7 +453,6 @@ static void resolve_timeout(struct peer *p)
             continue;
         if (t->empty) {
             p->phase = PEER_STOPPED;
-            p->retry_at = MONO_NEVER;
             say(p, PEER_FATAL, LOG_ERROR, "unable to initialize gossip mesh: no address for peer %.*s", STR_ARG(t->text));
             return;
         }
@@ -547,7 +545,6 @@ static void forget(struct peer *p)
 static void be_ready(struct peer *p, const char *how)
 {
     p->ready = true;
-    p->settle_next = p->settle_end = MONO_NEVER;
     say(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how, (double)(p->now.ms - p->settle_start.ms) / 1000.0);
     add(p, PEER_READY);
 }
@@ -637,8 +634,6 @@ void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct 
         break;
     case PEER_STOP:
         p->phase = PEER_STOPPED;
-        p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = MONO_NEVER;
-        p->settle_next = p->settle_end = MONO_NEVER;
         break;
     }
     ghosts_expire(p);

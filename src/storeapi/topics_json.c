@@ -104,9 +104,6 @@ static void write_field(struct json_writer *w, const struct topic_field *f, stru
     case NUMBER:
         jw_f64(w, isfinite(pb_f64(&v)) ? pb_f64(&v) : 0); /* JSON has no others */
         break;
-    case SECONDS:
-        jw_f64(w, (double)pb_i64(&v) / 1000);
-        break;
     case TIME:
         write_time(w, v.bytes, given);
         break;
@@ -122,6 +119,7 @@ static void write_field(struct json_writer *w, const struct topic_field *f, stru
         write_each(w, f->type, message, f->number);
         jw_array_end(w);
         break;
+    case SECONDS: /* of exemplars, which do not come this way */
     case RULES:
         break;
     }
