@@ -112,6 +112,7 @@ void spy_blocks_block(void)
         fill_block(&g, &m, &t);
     m.stats.samples = (uint64_t)scenario_number("samples", (int64_t)m.stats.samples);
     m.stats.tombstones = (uint64_t)scenario_number("tombstones", 0);
+    m.maxt = scenario_span("says-until", m.maxt);
     m.level = (int)scenario_number("level", 1);
     m.sources_count = !scenario_has("sources");
     for (struct str rest = scenario_option("sources"), one; rest.n && str_split(&rest, ',', &one);)
@@ -172,6 +173,8 @@ void spy_blocks_say(const struct bucket_blocks *all)
         const struct bucket_block *b = all->v[i];
         struct buf out = { 0 };
         buf_printf(&out, "%s%s%.*s", b->ulid.text, states[b->state], STR_ARG(buf_view(&b->why)));
+        if (scenario_has("made"))
+            buf_printf(&out, " made at %s,", spy_time(ulid_time(&b->ulid)));
         if (b->state == BLOCK_WHOLE)
             write_whole(&out, b);
         for (size_t k = 0; k < BLOCK_MARKS; k++)

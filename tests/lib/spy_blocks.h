@@ -5,9 +5,10 @@
  *           [--bare]                                                      nothing but meta.json
  *           [--in=FOLDER]                                                 on the disk, as Prometheus has it, with files of one word
  *           [--resolution=5m] [--level=2] [--sources=a,b] [--parent=a] [--samples=N] [--tombstones=N] [--source=ruler] [--rewrites=JSON]
+ *           [--says-until=]                                               its meta.json has this end
  *     name a [--made=]            a name alone
  *     mark a deletion|no-compact|no-downsample TIME [DETAILS] [--reason=]
- *     blocks                      what the bucket has
+ *     blocks [--made]             what the bucket has
  *
  * Programs that use it link bucketblocks/. */
 #ifndef TOCSIN_TESTS_LIB_SPY_BLOCKS_H

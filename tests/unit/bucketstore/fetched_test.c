@@ -74,11 +74,16 @@ static void say_samples(struct querier *q)
     struct matchers ms = matchers_of("read");
     struct series_set *set;
     struct series *series = NULL;
+    struct labels first = { 0 };
     struct columns c = { 0 };
     struct err err;
     bool ok = querier_select(q, &ms, NULL, &set, &err);
-    while (ok && (ok = series_set_next(set, &series, &err)) && series)
+    while (ok && (ok = series_set_next(set, &series, &err)) && series) {
+        first = first.n ? first : series->labels;
         ok = series_read(series, q->mint, q->maxt, &c, &err);
+    }
+    if (scenario_has("first"))
+        scenario_say("the first series' list of labels is %s now", scenario_show(first));
     if (ok)
         scenario_say("%zu samples, the last is %.0f", c.n, c.n ? c.v[c.n - 1] : 0);
     else
@@ -87,13 +92,13 @@ static void say_samples(struct querier *q)
     matchers_deinit(&ms);
 }
 
-/* ask MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--read=MATCHERS] [--hold] */
+/* ask MINT MAXT [--names] [--resolution=] [--match=MATCHERS] [--abort] [--borrows] [--read=MATCHERS [--first]] [--hold] */
 static void ask(void)
 {
     const struct store_source source = bucket_store_source(w.s);
     struct store_request q = { .kind = scenario_has("names") ? STORE_ASKS_NAMES : STORE_ASKS_SERIES, .mint = scenario_ms(scenario_word(1)),
                                .maxt = scenario_ms(scenario_word(2)), .resolution_ms = scenario_span("resolution", 0), .matchers = matchers_of("match"),
-                               .abort = scenario_has("abort") };
+                               .abort = scenario_has("abort"), .borrows_labels = scenario_has("borrows") };
     struct store_part *parts;
     struct strs warnings = { 0 };
     struct err err;

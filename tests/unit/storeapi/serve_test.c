@@ -237,12 +237,15 @@ static struct encoded_chunk chunk_of(struct str word)
     return c;
 }
 
-/* series LABELS CHUNK... [--count=N] [--bytes=N]: of the last part */
+/* series LABELS CHUNK... [--count=N] [--bytes=N]: of the last part. In labels ~ is the byte 0xff. */
 static void series(void)
 {
     static const struct series_ops ops = { .chunks = chunks_of };
     struct part *p = &w.parts[w.n - 1];
-    struct given_series s = { { &ops, scenario_labels(scenario_word(1)) }, .part = p };
+    char *labels = memcpy(arena_alloc(scenario_arena(), scenario_word(1).n + 1), scenario_word(1).p, scenario_word(1).n);
+    for (char *at; (at = strchr(labels, '~')) != NULL;)
+        *at = '\xff';
+    struct given_series s = { { &ops, scenario_labels(str_c(labels)) }, .part = p };
     for (; scenario_word(2 + s.n).n; s.n++)
         s.chunks[s.n] = chunk_of(scenario_word(2 + s.n));
     for (int64_t i = 0; i < scenario_number("count", 1); i++) {
