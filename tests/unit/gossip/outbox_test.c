@@ -112,6 +112,21 @@ static void a_packet_has_a_checksum_if_all_who_get_it_read_that(void **state)
     assert_int_equal(checksums(), 4 | 8);
 }
 
+static void a_suspects_ping_has_a_checksum_if_it_reads_that(void **state)
+{
+    for (unsigned old = 0; old < 2; old++) {
+        stop(state);
+        one_new(&o);
+        one_alive_full(&o, STR("a"), one_addr(2), 1, STR_EMPTY, old ? STR("\1\4\2\0\0\0") : STR("\1\5\2\0\0\0"));
+        one_pass(&o, 800);
+        one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+        timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
+        one_forget(&o);
+        one_pass(&o, 200);
+        assert_true(one_sent(&o, MSG_PING) == 1 && checksums() == (old ? 4 : 1));
+    }
+}
+
 static void a_datagram_has_64_kib_at_most(void **state)
 {
     (void)state;
@@ -220,6 +235,7 @@ int main(void)
         T(newcomers_take_any_place_in_the_list),
         T(a_node_is_taken_if_each_understands_what_the_other_speaks),
         T(a_packet_has_a_checksum_if_all_who_get_it_read_that),
+        T(a_suspects_ping_has_a_checksum_if_it_reads_that),
         T(a_datagram_has_64_kib_at_most),
         T(changes_do_not_wait_for_the_gap_once_they_fill_a_queue),
         T(an_outbox_keeps_its_order_round_the_ring_and_begins_anew_when_its_member_was_gone),

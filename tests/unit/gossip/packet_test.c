@@ -284,6 +284,96 @@ static void key_files_are_checked_line_by_line(void **state)
     }
 }
 
+static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
+{
+    (void)state;
+    static const struct {
+        struct str sealed;
+        char version;
+        int left; /* -1: refused */
+    } cases[] = {
+        { STR_INIT(""), 1, 0 },      { STR_INIT(""), 0, -1 },      { STR_INIT("\1"), 0, 0 },
+        { STR_INIT("\2"), 0, -1 },   { STR_INIT("xy\2"), 0, 1 },   { STR_INIT("xy\1"), 2, -1 },
+        { STR_INIT("0123456789abcdefg\x11"), 0, -1 }, { STR_INIT("0123456789abcdefg\x10"), 0, 2 },
+    };
+    struct err err;
+    struct gossip_keyring *ring = gossip_keyring_of(&STR("0123456789abcdef"), 1, &err);
+    const uint8_t nonce[12] = { 1 };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf unit = { 0 }, out = { 0 };
+        crypt_seal(&unit, ring, nonce, 1, cases[i].sealed, STR_EMPTY);
+        unit.p[0] = cases[i].version;
+        buf_c(&out, "\1\1"); /* what was there stays */
+        assert_int_equal(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY), cases[i].left >= 0);
+        assert_int_equal(out.n, 2 + (cases[i].left > 0 ? cases[i].left : 0));
+        buf_reset(&unit);
+        crypt_seal(&unit, ring, nonce, 0, cases[i].sealed, STR_EMPTY);
+        assert_int_equal(unit.n, 29 + (cases[i].sealed.n < 16 ? 16 : 32));
+        buf_deinit(&unit);
+        buf_deinit(&out);
+    }
+    gossip_keyring_free(ring);
+}
+
+static void a_compound_is_bad_as_soon_as_one_byte_is_missing(void **state)
+{
+    (void)state;
+    struct packet_parts p = { 0 };
+    struct buf b = { 0 };
+    packet_parts_add(&p, MSG_PING, STR_EMPTY);
+    packet_parts_add(&p, MSG_USER, STR("x"));
+    const struct str whole = packet_parts_join(&p, &b);
+    assert_true(str_eq(whole, STR("\7\2\0\1\0\2\0\x08x")));
+    for (size_t n = 1; n <= whole.n; n++) {
+        char *exact = mem_dup(whole.p, n);
+        const struct seen s = walk_all(str_of(exact, n));
+        assert_true(s.bad == (n < whole.n) && s.count == (size_t)(n >= 7) + (n == whole.n));
+        mem_free(exact);
+    }
+    assert_false(walk_all(STR("\7\0")).bad);
+    packet_parts_deinit(&p);
+    buf_deinit(&b);
+}
+
+static void a_label_alone_is_no_packet(void **state)
+{
+    (void)state;
+    const struct seal s = { .label = STR("l") };
+    struct str plain;
+    assert_int_equal(packet_open(&s, &scratch, STR("\xf4\1l"), &plain), UNSEAL_BAD);
+    assert_int_equal(packet_open(&s, &scratch, STR("\xf4\2l"), &plain), UNSEAL_LABEL);
+    assert_int_equal(packet_open(&s, &scratch, STR("\xf4\1l\x0c"), &plain), UNSEAL_OK); /* too short for a checksum */
+    assert_true(str_eq(plain, STR("\x0c")));
+}
+
+static void an_unknown_compression_is_bad(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    put_compress(&b, STR("\x0b\x80"));
+    assert_false(walk_all(buf_view(&b)).bad);
+    b.p[str_find(buf_view(&b), STR("Algo")) + strlen("Algo")] = 1;
+    const struct seen s = walk_all(buf_view(&b));
+    assert_true(s.bad && s.count == 0);
+    assert_true(walk_all(STR("\x09\xc1")).bad);
+    buf_deinit(&b);
+}
+
+static void streams_are_compressed_up_to_256_kib(void **state)
+{
+    (void)state;
+    struct buf plain = { 0 }, wire = { 0 };
+    buf_fill(&plain, MSG_USER, GOSSIP_COMPRESS_MAX);
+    stream_seal(&plain_seal, &scratch, &wire, buf_view(&plain), true);
+    assert_int_equal(wire.p[0], MSG_COMPRESS);
+    buf_reset(&wire);
+    buf_byte(&plain, 0);
+    stream_seal(&plain_seal, &scratch, &wire, buf_view(&plain), true);
+    assert_true(str_eq(buf_view(&wire), buf_view(&plain)));
+    buf_deinit(&plain);
+    buf_deinit(&wire);
+}
+
 int main(void)
 {
     crypto_init();
@@ -299,6 +389,11 @@ int main(void)
         cmocka_unit_test(encrypted_packets_open_with_any_key_of_the_ring),
         cmocka_unit_test(bad_padding_of_version_zero_is_refused),
         cmocka_unit_test(key_files_are_checked_line_by_line),
+        cmocka_unit_test(version_zero_is_padded_by_one_to_sixteen_bytes),
+        cmocka_unit_test(a_compound_is_bad_as_soon_as_one_byte_is_missing),
+        cmocka_unit_test(a_label_alone_is_no_packet),
+        cmocka_unit_test(an_unknown_compression_is_bad),
+        cmocka_unit_test(streams_are_compressed_up_to_256_kib),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     packet_scratch_deinit(&scratch);

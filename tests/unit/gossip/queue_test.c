@@ -155,6 +155,38 @@ static void any_order_of_calls_keeps_the_books(void **state)
     queue_deinit(&q);
 }
 
+static void an_item_keeps_its_texts_and_what_is_sent_otherwise_counts(void **state)
+{
+    (void)state;
+    struct queue q = { 0 };
+    struct queue_item *item = queue_put(&q, STR("n"), STR("k"), STR("b"));
+    assert_true(str_eq(item->name, STR("n")) && str_eq(item->key, STR("k")) && str_eq(item->bytes, STR("b")));
+    queue_sent(&q, item, 2);
+    assert_true(q.count == 1 && item->transmits == 1);
+    queue_sent(&q, item, 2);
+    assert_int_equal(q.count, 0);
+    put(&q, "n", "");
+    assert_int_equal(fill(&q, 2, 2, 10, 3), 0); /* no room but for its overhead */
+    assert_int_equal(fill(&q, 3, 2, 10, 3), 2);
+    queue_deinit(&q);
+    assert_true(q.count == 0 && q.tiers == NULL);
+}
+
+static void pruning_goes_on_from_tier_to_tier(void **state)
+{
+    (void)state;
+    struct queue q = { 0 };
+    put(&q, "", "sent");
+    (void)fill(&q, 100, 2, 10, 9);
+    put(&q, "", "old");
+    put(&q, "", "new");
+    assert_int_equal(queue_prune(&q, 1), 2);
+    (void)fill(&q, 100, 2, 10, 9);
+    assert_taken("new/");
+    assert_int_equal(queue_prune(&q, 0), 1);
+    queue_deinit(&q);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -164,6 +196,8 @@ int main(void)
         cmocka_unit_test(a_name_is_replaced_and_its_message_finished),
         cmocka_unit_test(pruning_drops_the_most_sent_and_shortest),
         cmocka_unit_test(any_order_of_calls_keeps_the_books),
+        cmocka_unit_test(an_item_keeps_its_texts_and_what_is_sent_otherwise_counts),
+        cmocka_unit_test(pruning_goes_on_from_tier_to_tier),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     buf_deinit(&taken);
