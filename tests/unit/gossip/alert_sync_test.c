@@ -513,6 +513,62 @@ static void messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_or
     }
 }
 
+static void peers_that_wait_are_served_in_turn(void **state)
+{
+    (void)state;
+    char fetch[] = "\1\2r?\0\0\0\0\7\0\0\0\0\0\0";
+    struct buf order = { 0 };
+    begin(4);
+    put(0, 7, wall + 99999, 50);
+    for (const char *who = "1112233"; *who; who++) {
+        fetch[3] = *who;
+        step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_FETCH), .bytes = str_of(fetch, sizeof fetch) });
+    }
+    while (next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n)
+        buf_str(&order, sides[0].out.msgs[0].to);
+    assert_string_equal(order.p, "r1r2r3r1r2r3r1");
+    assert_int_equal(counter_get(&sides[0].stats.alerts_served), 7);
+    buf_deinit(&order);
+}
+
+static void what_would_run_out_is_looked_at_4096_at_a_time(void **state)
+{
+    (void)state;
+    static uint64_t entries[3 * 4097];
+    begin(2);
+    for (uint64_t i = 0; i < 4097; i++) {
+        put(0, i + 1, 50, 50);
+        entries[3 * i] = i + 1;
+    }
+    tell(ALERT_SYNC_DIGEST, ALERT_SYNC_BUCKETS, entries, ARRAY_LEN(entries));
+    assert_int_equal(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).n, 8 + 24 * 4096);
+    assert_int_equal(get_le64(next_message(ALERT_SYNC_TIMER, ALERT_SYNC_LIST).p + 8), 4097);
+}
+
+static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_most(void **state)
+{
+    (void)state;
+    enum { PEERS = 32, ROUNDS = 400 };
+    static const char name[256];
+    struct alert_sync_out out = { 0 };
+    unsigned times[PEERS] = { 0 };
+    begin(1);
+    for (size_t n = 0; n <= 256; n = n ? n + 1 : 256 - PEERS)
+        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { name, n } }, &out);
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        alert_sync_out_reset(&out);
+        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
+        for (size_t i = 0; i < out.count; i++) {
+            assert_in_range(out.msgs[i].to.n, 256 - PEERS, 255);
+            times[255 - out.msgs[i].to.n]++;
+        }
+    }
+    for (size_t i = 0; i < PEERS; i++)
+        assert_in_range(times[i], ROUNDS / 2 - 40, ROUNDS / 2 + 40);
+    assert_true(alert_sync_key(STR(ALERT_SYNC_DIGEST)) && alert_sync_key(STR(ALERT_SYNC_LIST)) && alert_sync_key(STR(ALERT_SYNC_FETCH)));
+    alert_sync_out_deinit(&out);
+}
+
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -532,6 +588,9 @@ int main(void)
         T(of_what_would_run_out_only_that_is_listed_which_is_newer_and_lasts_longer),
         T(lists_are_cut_into_slices_and_a_bucket_of_thousands_short),
         T(messages_are_taken_up_to_their_bounds_and_eight_fetches_served_in_order),
+        T(peers_that_wait_are_served_in_turn),
+        T(what_would_run_out_is_looked_at_4096_at_a_time),
+        T(of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_most),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
