@@ -32,10 +32,17 @@ static void make_histogram(struct raw_sample *s, char kind, double n, struct str
     bounds[0] = 0.5;
     bounds[1] = setting(settings, "bound=", 0);
     deltas[0] = isnan(n) ? 0 : (int64_t)n;
-    *h = (struct int_histogram){ .hint = str_contains(settings, STR("gauge")) ? RESET_GAUGE : str_contains(settings, STR("reset")) ? RESET_YES : RESET_UNKNOWN,
-                                 .schema = bounds[1] > 0 ? HISTOGRAM_SCHEMA_CUSTOM : (int32_t)setting(settings, "schema=", 0),
-                                 .zero_threshold = setting(settings, "zero=", 0), .count = 2 * (uint64_t)deltas[0], .sum = n,
-                                 .positive = { &span, 1, deltas, 2 }, .custom_values = bounds, .custom_values_count = bounds[1] > 0 ? 2 : 0 };
+    *h = (struct int_histogram){ .hint = str_contains(settings, STR("gauge"))   ? RESET_GAUGE
+                                         : str_contains(settings, STR("reset")) ? RESET_YES
+                                                                                : RESET_UNKNOWN,
+                                 .schema =
+                                     bounds[1] > 0 ? HISTOGRAM_SCHEMA_CUSTOM : (int32_t)setting(settings, "schema=", 0),
+                                 .zero_threshold = setting(settings, "zero=", 0),
+                                 .count = 2 * (uint64_t)deltas[0],
+                                 .sum = n,
+                                 .positive = { &span, 1, deltas, 2 },
+                                 .custom_values = bounds,
+                                 .custom_values_count = bounds[1] > 0 ? 2 : 0 };
     float_histogram_from_int(a, h, fh);
     s->h = kind == 'i' ? h : NULL;
     s->fh = kind == 'h' ? fh : NULL;
@@ -72,7 +79,9 @@ struct encoded_chunk chunk_of_text(struct str text)
     struct raw_samples s = { 0 };
     struct err err;
     if (str_starts(text, STR("damaged")))
-        return (struct encoded_chunk){ .encoding = str_ends(text, STR("histograms")) ? CHUNK_FLOAT_HISTOGRAM : CHUNK_XOR, .bytes = STR("\0\x09") };
+        return (struct encoded_chunk){ .encoding =
+                                           str_ends(text, STR("histograms")) ? CHUNK_FLOAT_HISTOGRAM : CHUNK_XOR,
+                                       .bytes = STR("\0\x09") };
     while (text.n)
         push_word(&s, cut(&text, " "));
     if (!raw_encode(&s, (struct raw_limits){ 0 }, keep, &c, &err))
@@ -89,7 +98,8 @@ const char *columns_as_text(const struct columns *c)
         buf_printf(&b, is_stale_nan(c->v[i]) ? " %.15g=stale" : " %.15g=%.15g", (double)c->t[i] / 1000, c->v[i]);
     for (size_t i = 0; i < c->hn; i++) {
         const struct float_histogram *h = c->h[i];
-        buf_printf(&b, " %.15g=h%g%s", (double)c->ht[i] / 1000, float_histogram_is_stale(h) ? h->sum : h->count / 2, hints[h->hint]);
+        buf_printf(&b, " %.15g=h%g%s", (double)c->ht[i] / 1000, float_histogram_is_stale(h) ? h->sum : h->count / 2,
+                   hints[h->hint]);
         if (h->schema)
             buf_printf(&b, ":schema=%d", h->schema);
         if (h->zero_threshold != 0)

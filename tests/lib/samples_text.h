@@ -13,6 +13,8 @@
 
 /* All in the scenario's arena. One chunk; of "damaged" or "damaged histograms" one that cannot be read, of no text CHUNK_NONE. */
 struct encoded_chunk chunk_of_text(struct str text);
-const char *columns_as_text(const struct columns *c); /* floats first; a histogram as half its count, its hint unless that is "no reset", schema and zero bucket */
+const char *columns_as_text(
+    const struct columns *
+        c); /* floats first; a histogram as half its count, its hint unless that is "no reset", schema and zero bucket */
 
 #endif

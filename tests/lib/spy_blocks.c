@@ -90,7 +90,8 @@ static void fill_block(const struct given_block *g, struct block_meta *m, struct
     block_meta_deinit(m);
     assert_true(give_block(site.bucket, site.fs, &u, g, &err));
     assert_true(memfs_get(site.disk, arena_printf(scenario_arena(), "bucket/%s/meta.json", u.text), &json));
-    assert_true(block_meta_decode(buf_view(&json), m, &err) && thanos_meta_read(m, scenario_arena(), t, &present, &err));
+    assert_true(block_meta_decode(buf_view(&json), m, &err) &&
+                thanos_meta_read(m, scenario_arena(), t, &present, &err));
     buf_deinit(&json);
 }
 
@@ -133,7 +134,9 @@ void spy_blocks_block(void)
 
 enum block_mark spy_mark_kind(struct str word)
 {
-    return str_eq(word, STR("deletion")) ? MARK_DELETION : str_eq(word, STR("no-compact")) ? MARK_NO_COMPACT : MARK_NO_DOWNSAMPLE;
+    return str_eq(word, STR("deletion"))     ? MARK_DELETION
+           : str_eq(word, STR("no-compact")) ? MARK_NO_COMPACT
+                                             : MARK_NO_DOWNSAMPLE;
 }
 
 void spy_blocks_mark(void)
@@ -141,8 +144,8 @@ void spy_blocks_mark(void)
     const struct ulid u = spy_ulid(scenario_word(1));
     struct err err;
     bool added = false;
-    if (!bucket_block_mark(site.bucket, &u, spy_mark_kind(scenario_word(2)), scenario_option("reason"), scenario_word(4),
-                           scenario_ms(scenario_word(3)), &added, &err))
+    if (!bucket_block_mark(site.bucket, &u, spy_mark_kind(scenario_word(2)), scenario_option("reason"),
+                           scenario_word(4), scenario_ms(scenario_word(3)), &added, &err))
         scenario_say_err(&err);
     else if (!added)
         scenario_say("it had one");
@@ -150,8 +153,8 @@ void spy_blocks_mark(void)
 
 static void write_whole(struct buf *out, const struct bucket_block *b)
 {
-    buf_printf(out, " %s-%s %s, %llu samples", spy_time(b->meta.mint), spy_time(b->meta.maxt), scenario_show(b->thanos.labels),
-               (unsigned long long)b->meta.stats.samples);
+    buf_printf(out, " %s-%s %s, %llu samples", spy_time(b->meta.mint), spy_time(b->meta.maxt),
+               scenario_show(b->thanos.labels), (unsigned long long)b->meta.stats.samples);
     if (b->thanos.resolution_ms)
         buf_printf(out, " of %s", spy_time(b->thanos.resolution_ms));
     if (b->meta.level > 1)

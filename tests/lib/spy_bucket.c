@@ -153,8 +153,8 @@ static bool leave(bool ok)
 
 static bool get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out, struct err *err)
 {
-    const struct str range = arena_printf(scenario_arena(), "%.*s %llu+%llu", STR_ARG(name), (unsigned long long)at,
-                                          (unsigned long long)n);
+    const struct str range =
+        arena_printf(scenario_arena(), "%.*s %llu+%llu", STR_ARG(name), (unsigned long long)at, (unsigned long long)n);
     (void)b;
     return leave(enter("GET", str_ends(name, STR(".json")) ? name : range, err) &&
                  bucket_get(spy.under, name, at, n, out, err));

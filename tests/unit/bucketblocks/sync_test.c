@@ -16,9 +16,11 @@ static void sync_blocks(void)
 {
     static char reads[] = "reads";
     struct err err;
-    say_failure(bucket_blocks_sync(&all, site.bucket, scenario_has("parallel") ? spy_parallel : NULL, reads, &err), &err);
+    say_failure(bucket_blocks_sync(&all, site.bucket, scenario_has("parallel") ? spy_parallel : NULL, reads, &err),
+                &err);
     for (size_t i = 0; i < all.n && scenario_has("sizes"); i++)
-        scenario_say("%s has %llu bytes, changed at %s", all.v[i]->ulid.text, (unsigned long long)all.v[i]->size_bytes, spy_time(all.v[i]->modified_ms));
+        scenario_say("%s has %llu bytes, changed at %s", all.v[i]->ulid.text, (unsigned long long)all.v[i]->size_bytes,
+                     spy_time(all.v[i]->modified_ms));
     if (!scenario_has("quiet"))
         spy_blocks_say(&all);
 }
@@ -33,8 +35,12 @@ static void say_and_free(struct buf *line)
 static void accepts(void)
 {
     const struct str label = scenario_option("keep");
-    struct relabel_rule rule = { .source_labels = &label, .source_labels_count = 1, .regex_text = scenario_option("matching"), .has_regex = true,
-                                 .action_text = STR("keep"), .has_action = true };
+    struct relabel_rule rule = { .source_labels = &label,
+                                 .source_labels_count = 1,
+                                 .regex_text = scenario_option("matching"),
+                                 .has_regex = true,
+                                 .action_text = STR("keep"),
+                                 .has_action = true };
     struct block_filter f = spy_filter();
     const wall_ms now = scenario_ms(scenario_word(1));
     struct buf line = { 0 };
@@ -57,7 +63,8 @@ static void groups(void)
 {
     const struct str without[] = { scenario_word(1), scenario_word(2) };
     struct block_groups gs = { 0 };
-    block_groups_build(&gs, all.v, all.n, &(struct str_list){ without, (size_t)(without[0].n > 0) + (without[1].n > 0) });
+    block_groups_build(&gs, all.v, all.n,
+                       &(struct str_list){ without, (size_t)(without[0].n > 0) + (without[1].n > 0) });
     for (const struct block_group *g = gs.v; g < gs.v + gs.n; g++) {
         struct buf line = { 0 };
         assert_ptr_equal(block_groups_find(&gs, g->labels, g->resolution_ms), g);
@@ -77,9 +84,12 @@ static void groups(void)
 static void upload(void)
 {
     struct thanos_file stale = { .name = STR("stale") };
-    const struct thanos_meta t = { .labels = scenario_labels(scenario_word(2)), .source = STR("ruler"), .files = &stale, .files_count = 1 };
+    const struct thanos_meta t = {
+        .labels = scenario_labels(scenario_word(2)), .source = STR("ruler"), .files = &stale, .files_count = 1
+    };
     struct err err;
-    say_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t, scenario_has("hashes"), 1500, &err), &err);
+    say_failure(bucket_block_upload(site.bucket, site.fs, scenario_word(1), &t, scenario_has("hashes"), 1500, &err),
+                &err);
 }
 
 /* download BLOCK, remove BLOCK, unmark BLOCK MARK */
@@ -87,9 +97,11 @@ static void with_block(void)
 {
     const struct ulid u = spy_ulid(scenario_word(1));
     struct err err;
-    say_failure(str_eq(scenario_word(0), STR("download")) ? bucket_block_download(site.bucket, &u, site.fs, STR("down"), &err)
-                : str_eq(scenario_word(0), STR("remove")) ? bucket_block_remove(site.bucket, &u, &err)
-                                                          : bucket_block_unmark(site.bucket, &u, spy_mark_kind(scenario_word(2)), &err),
+    say_failure(str_eq(scenario_word(0), STR("download"))
+                    ? bucket_block_download(site.bucket, &u, site.fs, STR("down"), &err)
+                : str_eq(scenario_word(0), STR("remove"))
+                    ? bucket_block_remove(site.bucket, &u, &err)
+                    : bucket_block_unmark(site.bucket, &u, spy_mark_kind(scenario_word(2)), &err),
                 &err);
 }
 
@@ -126,10 +138,14 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "sync", sync_blocks },  { "accepts", accepts },   { "groups", groups }, { "upload", upload }, { "download", with_block },
-        { "remove", with_block }, { "unmark", with_block }, { "thanos", thanos }, SPY_BLOCKS_VERBS,     { 0 },
+        { "sync", sync_blocks },    { "accepts", accepts },
+        { "groups", groups },       { "upload", upload },
+        { "download", with_block }, { "remove", with_block },
+        { "unmark", with_block },   { "thanos", thanos },
+        SPY_BLOCKS_VERBS,           { 0 },
     };
-    static const char *const paths[] = { "tests/unit/bucketblocks/sync.scn", "tests/unit/bucketblocks/groups.scn", "tests/unit/bucketblocks/transfer.scn",
+    static const char *const paths[] = { "tests/unit/bucketblocks/sync.scn", "tests/unit/bucketblocks/groups.scn",
+                                         "tests/unit/bucketblocks/transfer.scn",
                                          "tests/unit/bucketblocks/thanos_meta.scn", NULL };
     return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
 }

@@ -48,7 +48,8 @@ static bool has(const struct known_block *b, int64_t t)
     return b->mint <= t && t < b->maxt;
 }
 
-static bool is_wanted(const struct known_block *v, const struct known_block *b, int64_t mint, int64_t maxt, int64_t max_ms)
+static bool is_wanted(const struct known_block *v, const struct known_block *b, int64_t mint, int64_t maxt,
+                      int64_t max_ms)
 {
     for (int64_t t = mint; t <= maxt && b->resolution_ms <= max_ms; t++) {
         bool hidden = false;
@@ -73,10 +74,12 @@ static void a_block_is_chosen_where_no_coarser_one_is(void **state)
             const int64_t from = (int64_t)(rng_u64(&rng) % TIMES), width = 1 + (int64_t)(rng_u64(&rng) % 4);
             v[i] = (struct known_block){ from, from + width, (int64_t)(rng_u64(&rng) % 3), i };
         }
-        const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES), maxt = mint + (int64_t)(rng_u64(&rng) % TIMES), max_ms = round % 4 - 1;
+        const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES), maxt = mint + (int64_t)(rng_u64(&rng) % TIMES),
+                      max_ms = round % 4 - 1;
         choose_sort(v, BLOCKS);
         for (const struct known_block *b = v + 1; b < v + BLOCKS; b++)
-            assert_true(-b[-1].resolution_ms * 10000 + b[-1].mint * 100 + b[-1].maxt <= -b->resolution_ms * 10000 + b->mint * 100 + b->maxt);
+            assert_true(-b[-1].resolution_ms * 10000 + b[-1].mint * 100 + b[-1].maxt <=
+                        -b->resolution_ms * 10000 + b->mint * 100 + b->maxt);
         for (size_t n = choose_blocks(v, BLOCKS, mint, maxt, max_ms, out); n-- > 0;)
             chosen[out[n]->index]++;
         for (size_t i = 0; i < BLOCKS; i++)

@@ -36,9 +36,15 @@ static void store(void)
     char folder[] = "kept";
     end_process();
     w.registry = metric_registry_new();
-    w.s = bucket_store_new(&(struct bucket_store_options){ .bucket = site.bucket, .fs = site.fs, .folder = str_c(folder), .filter = spy_filter(),
-                                                           .folder_bytes_max = (uint64_t)scenario_number("bytes-max", 0), .registry = w.registry,
-                                                           .parallel = scenario_has("parallel") ? spy_parallel : NULL, .parallel_arg = reads });
+    w.s =
+        bucket_store_new(&(struct bucket_store_options){ .bucket = site.bucket,
+                                                         .fs = site.fs,
+                                                         .folder = str_c(folder),
+                                                         .filter = spy_filter(),
+                                                         .folder_bytes_max = (uint64_t)scenario_number("bytes-max", 0),
+                                                         .registry = w.registry,
+                                                         .parallel = scenario_has("parallel") ? spy_parallel : NULL,
+                                                         .parallel_arg = reads });
     folder[0] = '?';
 }
 
@@ -58,14 +64,16 @@ static void info(void)
     assert_true(str_eq(i.component, STR("store")) && i.has_store && i.strips_replicas);
     scenario_say("%s[%lld, %lld]", i.is_starting ? "starting " : "", (long long)i.mint, (long long)i.maxt);
     for (size_t k = 0; k < i.spans_count; k++)
-        scenario_say("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint), spy_time(i.spans[k].maxt));
+        scenario_say("%s %s-%s", scenario_show(i.spans[k].labels), spy_time(i.spans[k].mint),
+                     spy_time(i.spans[k].maxt));
 }
 
 static struct matchers matchers_of(const char *option)
 {
     struct matchers ms = { 0 };
     struct err err;
-    assert_true(!scenario_has(option) || matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_option(option), &ms, &(struct matcher_notice){ 0 }, &err));
+    assert_true(!scenario_has(option) || matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_option(option), &ms,
+                                                        &(struct matcher_notice){ 0 }, &err));
     return ms;
 }
 
@@ -96,9 +104,13 @@ static void say_samples(struct querier *q)
 static void ask(void)
 {
     const struct store_source source = bucket_store_source(w.s);
-    struct store_request q = { .kind = scenario_has("names") ? STORE_ASKS_NAMES : STORE_ASKS_SERIES, .mint = scenario_ms(scenario_word(1)),
-                               .maxt = scenario_ms(scenario_word(2)), .resolution_ms = scenario_span("resolution", 0), .matchers = matchers_of("match"),
-                               .abort = scenario_has("abort"), .borrows_labels = scenario_has("borrows") };
+    struct store_request q = { .kind = scenario_has("names") ? STORE_ASKS_NAMES : STORE_ASKS_SERIES,
+                               .mint = scenario_ms(scenario_word(1)),
+                               .maxt = scenario_ms(scenario_word(2)),
+                               .resolution_ms = scenario_span("resolution", 0),
+                               .matchers = matchers_of("match"),
+                               .abort = scenario_has("abort"),
+                               .borrows_labels = scenario_has("borrows") };
     struct store_part *parts;
     struct strs warnings = { 0 };
     struct err err;
@@ -109,7 +121,8 @@ static void ask(void)
         scenario_say("warning: %.*s", STR_ARG(warnings.v[i]));
     for (size_t i = 0; i < n; i++) {
         struct querier *one = parts[i].querier;
-        scenario_say("%s of %s in [%s, %s]", scenario_show(parts[i].external), spy_time(parts[i].resolution_ms), spy_time(one->mint), spy_time(one->maxt));
+        scenario_say("%s of %s in [%s, %s]", scenario_show(parts[i].external), spy_time(parts[i].resolution_ms),
+                     spy_time(one->mint), spy_time(one->maxt));
         if (scenario_has("read"))
             say_samples(one);
         if (scenario_has("hold"))
@@ -149,12 +162,15 @@ static void need(void)
     struct err err;
     char last = 0;
     size_t got;
-    assert_true(num_parse_u64(scenario_word(1), 10, &file) && num_parse_u64(scenario_word(2), 10, &page) && num_parse_u64(scenario_word(3), 10, &n));
+    assert_true(num_parse_u64(scenario_word(1), 10, &file) && num_parse_u64(scenario_word(2), 10, &page) &&
+                num_parse_u64(scenario_word(3), 10, &n));
     const uint64_t at = page * FETCH_PAGE_BYTES + (uint64_t)scenario_number("from", 0), before = w.one->bytes;
     if (!w.one->block->chunks.fetch(w.one, (size_t)file, at, n, &err)) {
         scenario_say_err(&err);
     } else {
-        assert_true(site.fs->open(site.fs, arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->folder.p, (int)file + 1), FS_READ, &copy, &err));
+        assert_true(site.fs->open(site.fs,
+                                  arena_printf(scenario_arena(), "%s/chunks/%06d", w.one->folder.p, (int)file + 1),
+                                  FS_READ, &copy, &err));
         assert_true(site.fs->read(site.fs, copy, at + n - 1, &last, 1, &got, &err) && (got == 0 || last == 'x'));
         site.fs->close(site.fs, copy);
     }
@@ -176,9 +192,19 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "store", store }, { "sync", sync_store }, { "info", info }, { "ask", ask }, { "let-go", let_go }, { "kept", kept }, { "counters", counters },
-        { "open", open_block }, { "need", need }, SPY_BLOCKS_VERBS, { 0 },
+        { "store", store },
+        { "sync", sync_store },
+        { "info", info },
+        { "ask", ask },
+        { "let-go", let_go },
+        { "kept", kept },
+        { "counters", counters },
+        { "open", open_block },
+        { "need", need },
+        SPY_BLOCKS_VERBS,
+        { 0 },
     };
-    static const char *const paths[] = { "tests/unit/bucketstore/bucketstore.scn", "tests/unit/bucketstore/fetched.scn", NULL };
+    static const char *const paths[] = { "tests/unit/bucketstore/bucketstore.scn", "tests/unit/bucketstore/fetched.scn",
+                                         NULL };
     return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, paths);
 }

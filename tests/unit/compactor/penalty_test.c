@@ -69,7 +69,8 @@ static void a_histogram_after_a_change_of_replica_may_be_a_reset(void **state)
 {
     (void)state;
     const struct float_histogram h = { .hint = RESET_NO };
-    struct raw_sample a[] = { { .t = 0, .fh = &h }, { .t = 1, .fh = &h }, { .t = 20000, .fh = &h } }, b[] = { { .t = 9000, .fh = &h }, { .t = 9001, .fh = &h } };
+    struct raw_sample a[] = { { .t = 0, .fh = &h }, { .t = 1, .fh = &h }, { .t = 20000, .fh = &h } },
+                      b[] = { { .t = 9000, .fh = &h }, { .t = 9001, .fh = &h } };
     static const enum counter_reset_hint want[] = { RESET_NO, RESET_NO, RESET_UNKNOWN, RESET_NO };
     struct raw_samples out = { 0 };
     struct arena arena;

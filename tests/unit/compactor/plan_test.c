@@ -153,7 +153,8 @@ static void overlaps_are_named_by_their_first_two(void **state)
         const char *blocks;
         int a, b; /* -1: none */
     } rows[] = {
-        { "0-2 2-4 4-6", -1, -1 }, { "0-2 2-4 3-6", 1, 2 }, { "0-2 1-3! 2-4", -1, -1 }, { "0-9! 1-3 2-4", 1, 2 }, { "0-4 4-4 3-5", 0, 2 },
+        { "0-2 2-4 4-6", -1, -1 }, { "0-2 2-4 3-6", 1, 2 }, { "0-2 1-3! 2-4", -1, -1 },
+        { "0-9! 1-3 2-4", 1, 2 },  { "0-4 4-4 3-5", 0, 2 },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct set set;
@@ -196,24 +197,27 @@ static void a_wide_block_with_much_deleted_is_compacted_alone(void **state)
         int level_max;
         bool compacted;
     } rows[] = {
-        { "0-8 400-408 900-902", 0, 18, 4, true },  { "0-8 400-408 900-902", 0, 19, 4, false }, { "0-8 400-408 900-902", 1, 0, 4, true },
-        { "0-8 400-407 900-902", 0, 0, 4, false },  { "0-8 400-408", 1, 0, 4, false },          { "0-8 400-408!", 0, 0, 4, true },
-        { "0-8! 400-408", 0, 0, 4, false },         { "0-2 400-402", 0, 0, 2, true },           { "0-2 400-402", 0, 0, 3, false },
-        { "0-1 400-402", 0, 0, 1, false },          { "0-1 400-402", 0, 0, 0, true },
+        { "0-8 400-408 900-902", 0, 18, 4, true }, { "0-8 400-408 900-902", 0, 19, 4, false },
+        { "0-8 400-408 900-902", 1, 0, 4, true },  { "0-8 400-407 900-902", 0, 0, 4, false },
+        { "0-8 400-408", 1, 0, 4, false },         { "0-8 400-408!", 0, 0, 4, true },
+        { "0-8! 400-408", 0, 0, 4, false },        { "0-2 400-402", 0, 0, 2, true },
+        { "0-2 400-402", 0, 0, 3, false },         { "0-1 400-402", 0, 0, 1, false },
+        { "0-1 400-402", 0, 0, 0, true },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct set set;
         read_blocks(&set, rows[i].blocks);
         set.v[rows[i].deleted_in]->meta.stats = (struct block_stats){ .series = rows[i].series, .tombstones = 1 };
-        expect_of(&set, &(struct plan_options){ .level_max = rows[i].level_max }, rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in,
-                  rows[i].compacted);
+        expect_of(&set, &(struct plan_options){ .level_max = rows[i].level_max },
+                  rows[i].compacted ? PLAN_COMPACT : PLAN_NOTHING, rows[i].deleted_in, rows[i].compacted);
     }
 }
 
 static void the_biggest_index_so_far_is_named(void **state)
 {
     (void)state;
-    struct thanos_file files[] = { { .name = STR("chunks/000001"), .size_bytes = 9999 }, { .name = STR("index"), .size_bytes = 300 } };
+    struct thanos_file files[] = { { .name = STR("chunks/000001"), .size_bytes = 9999 },
+                                   { .name = STR("index"), .size_bytes = 300 } };
     struct set set;
     read_blocks(&set, "0-2 2-4 4-6 6-8 8-10");
     set.v[1]->thanos = (struct thanos_meta){ .files = files, .files_count = 2 };

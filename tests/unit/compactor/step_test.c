@@ -60,14 +60,27 @@ static void compactor(void)
     w.replica = scenario_option("replica");
     w.upload_ms = scenario_span("upload", 0);
     w.c = compactor_new(&(struct compactor_options){
-        .bucket = site.bucket, .fs = site.fs, .dir = STR("work"), .now = now, .seed = ++w.processes, .filter = spy_filter(),
-        .workers = scenario_has("workers") ? spy_parallel : NULL, .workers_arg = steps,
-        .parallel = scenario_has("parallel") ? spy_parallel : NULL, .parallel_arg = reads,
-        .replica_labels = { &w.replica, w.replica.n > 0 }, .vertical = scenario_has("vertical"), .penalty = scenario_has("penalty"),
-        .downsamples = scenario_has("downsamples"), .hashes = scenario_has("hashes"), .level_max = (int)scenario_number("level-max", 4),
-        .index_bytes_max = (uint64_t)scenario_number("index-max", 0), .delete_delay_ms = scenario_span("delete-delay", 48 * HOUR),
+        .bucket = site.bucket,
+        .fs = site.fs,
+        .dir = STR("work"),
+        .now = now,
+        .seed = ++w.processes,
+        .filter = spy_filter(),
+        .workers = scenario_has("workers") ? spy_parallel : NULL,
+        .workers_arg = steps,
+        .parallel = scenario_has("parallel") ? spy_parallel : NULL,
+        .parallel_arg = reads,
+        .replica_labels = { &w.replica, w.replica.n > 0 },
+        .vertical = scenario_has("vertical"),
+        .penalty = scenario_has("penalty"),
+        .downsamples = scenario_has("downsamples"),
+        .hashes = scenario_has("hashes"),
+        .level_max = (int)scenario_number("level-max", 4),
+        .index_bytes_max = (uint64_t)scenario_number("index-max", 0),
+        .delete_delay_ms = scenario_span("delete-delay", 48 * HOUR),
         .retention_ms = { scenario_span("keep-raw", 0), scenario_span("keep-5m", 0), scenario_span("keep-1h", 0) },
-        .series_retention = w.rules, .series_retention_count = w.rules_count });
+        .series_retention = w.rules,
+        .series_retention_count = w.rules_count });
     w.registry = metric_registry_new();
     metric_registry_add(w.registry, compactor_metrics, compactor_metrics_count, compactor_stats(w.c), NULL, NULL);
 }
@@ -75,7 +88,8 @@ static void compactor(void)
 /* rule TEXT MATCHERS KEEP */
 static void rule(void)
 {
-    w.rules[w.rules_count++] = (struct series_retention){ scenario_word(1), matchers_of(scenario_word(2)), scenario_ms(scenario_word(3)) };
+    w.rules[w.rules_count++] =
+        (struct series_retention){ scenario_word(1), matchers_of(scenario_word(2)), scenario_ms(scenario_word(3)) };
 }
 
 /* round [TIME] [--stopped] */
@@ -130,9 +144,16 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "compactor", compactor }, { "rule", rule }, { "round", round_at }, { "counters", counters }, { "delete", delete_series }, SPY_BLOCKS_VERBS, { 0 },
+        { "compactor", compactor },
+        { "rule", rule },
+        { "round", round_at },
+        { "counters", counters },
+        { "delete", delete_series },
+        SPY_BLOCKS_VERBS,
+        { 0 },
     };
-    static const char *const paths[] = { "tests/unit/compactor/step.scn",    "tests/unit/compactor/aside.scn",   "tests/unit/compactor/clean.scn",
-                                         "tests/unit/compactor/rewrite.scn", "tests/unit/compactor/backlog.scn", NULL };
+    static const char *const paths[] = { "tests/unit/compactor/step.scn",    "tests/unit/compactor/aside.scn",
+                                         "tests/unit/compactor/clean.scn",   "tests/unit/compactor/rewrite.scn",
+                                         "tests/unit/compactor/backlog.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

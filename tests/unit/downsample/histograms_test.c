@@ -48,7 +48,8 @@ static void say_chunk(const struct encoded_chunk *c)
     struct err err;
     assert_true(c->encoding == CHUNK_AGGR && aggr_chunk_decode(c->bytes, &aggr, &err));
     const struct aggr_part *counter = &aggr.parts[AGGR_COUNTER];
-    scenario_say("[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000, chunk_samples(c->encoding, c->bytes),
+    scenario_say("[%.15g, %.15g], %zu windows%s", (double)c->mint / 1000, (double)c->maxt / 1000,
+                 chunk_samples(c->encoding, c->bytes),
                  counter->encoding == CHUNK_FLOAT_HISTOGRAM ? flags[(uint8_t)counter->bytes.p[2] >> 6] : "");
     for (size_t i = 0; i < AGGREGATES && !scenario_has("brief"); i++) {
         columns_reset(&points);

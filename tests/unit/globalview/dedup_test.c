@@ -206,12 +206,20 @@ static void read_samples(void)
     struct columns out = { 0 };
     struct err err;
     for (size_t i = 0; i < replicas_count; i++)
-        v[i] = (struct view_series){ given[i].v, given[i].n, wish, scenario_span("query-from", INT64_MIN),
-                                     scenario_span("query-to", INT64_MAX), !scenario_has("one-lane"), wish == WISH_COUNTER };
+        v[i] = (struct view_series){ given[i].v,
+                                     given[i].n,
+                                     wish,
+                                     scenario_span("query-from", INT64_MIN),
+                                     scenario_span("query-to", INT64_MAX),
+                                     !scenario_has("one-lane"),
+                                     wish == WISH_COUNTER };
     columns_push(&out, INT64_MAX, 7);
-    if (str_eq(scenario_word(0), STR("read")) ? view_series_read(v, mint, maxt, &out, &err) : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
+    if (str_eq(scenario_word(0), STR("read")) ? view_series_read(v, mint, maxt, &out, &err)
+                                              : view_replicas_read(v, replicas_count, mint, maxt, &out, &err)) {
         assert_true(out.n > 0 && out.t[0] == INT64_MAX && out.v[0] == 7);
-        scenario_say("%s", columns_as_text(&(struct columns){ .t = out.t + 1, .v = out.v + 1, .n = out.n - 1, .ht = out.ht, .h = out.h, .hn = out.hn }));
+        scenario_say("%s",
+                     columns_as_text(&(struct columns){
+                         .t = out.t + 1, .v = out.v + 1, .n = out.n - 1, .ht = out.ht, .h = out.h, .hn = out.hn }));
     } else {
         scenario_say_err(&err);
     }
@@ -226,7 +234,13 @@ static void wants(void)
 }
 
 static const struct scenario_verb verbs[] = {
-    { "anew", begin }, { "replica", replica }, { "chunk", chunk }, { "read", read_samples }, { "splice", read_samples }, { "wants", wants }, { 0 },
+    { "anew", begin },
+    { "replica", replica },
+    { "chunk", chunk },
+    { "read", read_samples },
+    { "splice", read_samples },
+    { "wants", wants },
+    { 0 },
 };
 
 int main(void)

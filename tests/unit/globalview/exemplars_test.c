@@ -36,7 +36,8 @@ static size_t read_sets(struct matchers *sets)
     size_t n = 0;
     struct err err;
     for (; scenario_word(n + 1).n; n++)
-        assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_word(n + 1), &sets[n], &(struct matcher_notice){ 0 }, &err));
+        assert_true(matchers_parse(scenario_arena(), MATCHER_CLASSIC, scenario_word(n + 1), &sets[n],
+                                   &(struct matcher_notice){ 0 }, &err));
     return n;
 }
 
@@ -57,7 +58,8 @@ static void exemplars(void)
     for (size_t i = 0; i < n; i++) {
         scenario_say("%s", scenario_show(v[i].labels));
         for (const struct exemplar *x = v[i].v; x < v[i].v + v[i].n; x++)
-            scenario_say("  %s %g @%lld%s", scenario_show(x->labels), x->value, (long long)x->t, x->has_t ? "" : " untimed");
+            scenario_say("  %s %g @%lld%s", scenario_show(x->labels), x->value, (long long)x->t,
+                         x->has_t ? "" : " untimed");
     }
 }
 
@@ -82,7 +84,9 @@ static void answer(void)
 {
     const struct str verb = scenario_word(0);
     struct matchers sets[2];
-    const struct view_rules_filter filter = { list_of("without"), list_of("names"), list_of("groups"), list_of("files"), sets, read_sets(sets) };
+    const struct view_rules_filter filter = {
+        list_of("without"), list_of("names"), list_of("groups"), list_of("files"), sets, read_sets(sets)
+    };
     struct buf json = { 0 };
     struct json_writer w;
     json_writer_init(&w, &json);
@@ -98,8 +102,15 @@ static void answer(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "told", told }, { "exemplars", exemplars }, { "rules", answer }, { "alerts", answer }, { "targets", answer }, { "metadata", answer }, { 0 },
+        { "told", told },
+        { "exemplars", exemplars },
+        { "rules", answer },
+        { "alerts", answer },
+        { "targets", answer },
+        { "metadata", answer },
+        { 0 },
     };
-    static const char *const paths[] = { "tests/unit/globalview/exemplars.scn", "tests/unit/globalview/rules.scn", "tests/unit/globalview/targets.scn", NULL };
+    static const char *const paths[] = { "tests/unit/globalview/exemplars.scn", "tests/unit/globalview/rules.scn",
+                                         "tests/unit/globalview/targets.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, begin, verbs }, paths);
 }

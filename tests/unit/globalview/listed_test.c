@@ -23,7 +23,9 @@ static void targets(void)
 /* endpoints [TEXT] [--file=PATH] */
 static void endpoints(void)
 {
-    const struct listed_files f = { .fs = site.fs, .config = scenario_more().n ? scenario_more() : scenario_word(1), .config_file = scenario_option("file") };
+    const struct listed_files f = { .fs = site.fs,
+                                    .config = scenario_more().n ? scenario_more() : scenario_word(1),
+                                    .config_file = scenario_option("file") };
     struct str_list found = { 0 }, strict = { 0 };
     struct err err;
     if (!listed_endpoints(&f, scenario_arena(), &found, &strict, &err))
@@ -34,6 +36,9 @@ static void endpoints(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "targets", targets }, { "endpoints", endpoints }, SPY_BUCKET_VERBS, { 0 } };
-    return scenario_main(&(struct scenario_world){ spy_bucket_begin, spy_bucket_end, verbs }, (const char *const[]){ "tests/unit/globalview/listed.scn", NULL });
+    static const struct scenario_verb verbs[] = {
+        { "targets", targets }, { "endpoints", endpoints }, SPY_BUCKET_VERBS, { 0 }
+    };
+    return scenario_main(&(struct scenario_world){ spy_bucket_begin, spy_bucket_end, verbs },
+                         (const char *const[]){ "tests/unit/globalview/listed.scn", NULL });
 }

@@ -522,7 +522,8 @@ static void peers_that_wait_are_served_in_turn(void **state)
     put(0, 7, wall + 99999, 50);
     for (const char *who = "1112233"; *who; who++) {
         fetch[3] = *who;
-        step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_FETCH), .bytes = str_of(fetch, sizeof fetch) });
+        step(0, &(struct alert_sync_event){
+                    .kind = ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_FETCH), .bytes = str_of(fetch, sizeof fetch) });
     }
     while (next_message(ALERT_SYNC_TIMER, ALERT_SYNC_NEWS).n)
         buf_str(&order, sides[0].out.msgs[0].to);
@@ -554,7 +555,8 @@ static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_mos
     unsigned times[PEERS] = { 0 };
     begin(1);
     for (size_t n = 0; n <= 256; n = n ? n + 1 : 256 - PEERS)
-        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { name, n } }, &out);
+        alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ ALERT_SYNC_PEER_UP, .name = { name, n } },
+                        &out);
     for (unsigned round = 0; round < ROUNDS; round++) {
         alert_sync_out_reset(&out);
         alert_sync_step(sides[0].sync, now, wall, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY }, &out);
@@ -565,7 +567,8 @@ static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_mos
     }
     for (size_t i = 0; i < PEERS; i++)
         assert_in_range(times[i], ROUNDS / 2 - 40, ROUNDS / 2 + 40);
-    assert_true(alert_sync_key(STR(ALERT_SYNC_DIGEST)) && alert_sync_key(STR(ALERT_SYNC_LIST)) && alert_sync_key(STR(ALERT_SYNC_FETCH)));
+    assert_true(alert_sync_key(STR(ALERT_SYNC_DIGEST)) && alert_sync_key(STR(ALERT_SYNC_LIST)) &&
+                alert_sync_key(STR(ALERT_SYNC_FETCH)));
     alert_sync_out_deinit(&out);
 }
 

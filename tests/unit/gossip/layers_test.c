@@ -287,7 +287,8 @@ static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state
         buf_reset(&file);
         buf_printf(&file, "%032d\n%0*d\n", 0, n, 0);
         assert_null(gossip_keyring_parse(buf_view(&file), &err));
-        assert_string_equal(err.text, n == 64 ? "line 2: key size must be 16, 24 or 32 bytes" : "line 2: not a key in base64");
+        assert_string_equal(err.text,
+                            n == 64 ? "line 2: key size must be 16, 24 or 32 bytes" : "line 2: not a key in base64");
     }
     buf_deinit(&file);
 }

@@ -76,13 +76,15 @@ static void a_node_is_taken_if_each_understands_what_the_other_speaks(void **sta
     (void)state;
     for (unsigned i = 0; i < 7 * 7 * 7 + 8; i++) {
         const unsigned k = i - 7 * 7 * 7;
-        const char protocol[VSN_BYTES] = { (char)(i % 7), (char)(i / 7 % 7), (char)(i / 49) }, delegate[] = { 1, 5, 2, k & 1, k >> 1 & 1, k >> 2 & 1 };
+        const char protocol[VSN_BYTES] = { (char)(i % 7), (char)(i / 7 % 7), (char)(i / 49) },
+                   delegate[] = { 1, 5, 2, k & 1, k >> 1 & 1, k >> 2 & 1 };
         const char *v = i < 7 * 7 * 7 ? protocol : delegate;
         char name[16];
         snprintf(name, sizeof name, "n%u", i);
         one_alive_full(&o, str_c(name), one_addr(100 + i), 1, STR_EMPTY, str_of(v, VSN_BYTES));
-        assert_int_equal(one_node_state(&o, name) == GOSSIP_ALIVE,
-                         v[0] <= 2 && v[1] >= 2 && v[2] >= v[0] && v[2] <= v[1] && v[2] >= 1 && v[2] <= 5 && v[3] == 0 && v[5] == 0);
+        assert_int_equal(one_node_state(&o, name) == GOSSIP_ALIVE, v[0] <= 2 && v[1] >= 2 && v[2] >= v[0] &&
+                                                                       v[2] <= v[1] && v[2] >= 1 && v[2] <= 5 &&
+                                                                       v[3] == 0 && v[5] == 0);
         one_forget(&o);
     }
 }
@@ -103,7 +105,8 @@ static void a_packet_has_a_checksum_if_all_who_get_it_read_that(void **state)
     one_tocsin(&o, "new", 2);
     one_command(&o, GOSSIP_BROADCAST, STR("sil"), STR("x"));
     assert_int_equal(checksums(), 1);
-    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("new"), .key = STR("tocsin.x"), .bytes = STR("x") });
+    one_step(&o, &(struct gossip_event){
+                     .kind = GOSSIP_SEND, .name = STR("new"), .key = STR("tocsin.x"), .bytes = STR("x") });
     assert_int_equal(checksums(), 1);
     one_alive_full(&o, STR("old"), one_addr(3), 1, STR_EMPTY, STR("\1\4\2\0\0\0"));
     one_pass(&o, 200);
@@ -158,7 +161,9 @@ static void send_long(unsigned number)
 {
     char bytes[1500] = { 0 };
     memcpy(bytes, &number, sizeof number);
-    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = str_of(bytes, sizeof bytes) });
+    one_step(&o,
+             &(struct gossip_event){
+                 .kind = GOSSIP_SEND, .name = STR("t"), .key = STR("tocsin.x"), .bytes = str_of(bytes, sizeof bytes) });
 }
 
 /* Opens the stream, and ends it; returns the number of the message that was written. */
@@ -203,9 +208,11 @@ static void a_message_that_does_not_fit_beside_the_others_is_counted_under_its_k
     o.g->blob_bytes = GOSSIP_OUTBOX_BYTES_MAX - 10;
     blob_release(o.g, blob_new(o.g, sil, STR("1234567")));
     assert_null(blob_new(o.g, sil, STR("12345678")));
-    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 && counter_get(&o.stats.outbox_dropped) == 0);
+    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
+                counter_get(&o.stats.outbox_dropped) == 0);
     assert_null(blob_new(o.g, STR("tocsin.x"), STR("123")));
-    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 && counter_get(&o.stats.outbox_dropped) == 1);
+    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
+                counter_get(&o.stats.outbox_dropped) == 1);
     o.g->blob_bytes = 0;
     assert_null(blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2))); /* not looked at */
 }

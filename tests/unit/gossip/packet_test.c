@@ -292,9 +292,14 @@ static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
         char version;
         int left; /* -1: refused */
     } cases[] = {
-        { STR_INIT(""), 1, 0 },      { STR_INIT(""), 0, -1 },      { STR_INIT("\1"), 0, 0 },
-        { STR_INIT("\2"), 0, -1 },   { STR_INIT("xy\2"), 0, 1 },   { STR_INIT("xy\1"), 2, -1 },
-        { STR_INIT("0123456789abcdefg\x11"), 0, -1 }, { STR_INIT("0123456789abcdefg\x10"), 0, 2 },
+        { STR_INIT(""), 1, 0 },
+        { STR_INIT(""), 0, -1 },
+        { STR_INIT("\1"), 0, 0 },
+        { STR_INIT("\2"), 0, -1 },
+        { STR_INIT("xy\2"), 0, 1 },
+        { STR_INIT("xy\1"), 2, -1 },
+        { STR_INIT("0123456789abcdefg\x11"), 0, -1 },
+        { STR_INIT("0123456789abcdefg\x10"), 0, 2 },
     };
     struct err err;
     struct gossip_keyring *ring = gossip_keyring_of(&STR("0123456789abcdef"), 1, &err);

@@ -639,7 +639,8 @@ static void of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_
         (void)pass(9999, PEER_JOIN);
         wake_after(1);
         for (unsigned i = 0; i < 128; i++)
-            assert_true(out.effects[i].kind == PEER_JOIN && gossip_addr_eq(out.effects[i].addr, addr(101 + 128 * round + i)));
+            assert_true(out.effects[i].kind == PEER_JOIN &&
+                        gossip_addr_eq(out.effects[i].addr, addr(101 + 128 * round + i)));
     }
 }
 
@@ -653,7 +654,11 @@ static void a_refresh_takes_256_addresses_of_a_name(void **state)
     member(PEER_MEMBER_JOINED, "a", 2);
     (void)pass(14999, PEER_JOIN);
     wake_after(1);
-    step(&(struct peer_event){ .kind = PEER_RESOLVED, .tag = first(PEER_RESOLVE)->tag, .ok = true, .addrs = addrs, .addrs_count = ARRAY_LEN(addrs) });
+    step(&(struct peer_event){ .kind = PEER_RESOLVED,
+                               .tag = first(PEER_RESOLVE)->tag,
+                               .ok = true,
+                               .addrs = addrs,
+                               .addrs_count = ARRAY_LEN(addrs) });
     assert_true(count(PEER_JOIN) == 1 && gossip_addr_eq(first(PEER_JOIN)->addr, addr(PEER_ADDRS_MAX - 1)));
     join_result(first(PEER_JOIN)->tag, true);
     expect_log(LOG_DEBUG, "refresh success for 10.0.0.255:9094 why");

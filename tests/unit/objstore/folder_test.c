@@ -139,7 +139,9 @@ static void get(void)
 {
     struct buf out = { 0 };
     struct err err;
-    say_failure(bucket_get(in_folder, scenario_word(1), (uint64_t)scenario_number("at", 0), (uint64_t)scenario_number("bytes", -1), &out, &err), &err);
+    say_failure(bucket_get(in_folder, scenario_word(1), (uint64_t)scenario_number("at", 0),
+                           (uint64_t)scenario_number("bytes", -1), &out, &err),
+                &err);
     scenario_say("%zu bytes: %s.", out.n, str_from(buf_view(&out), out.n > 10 ? out.n - 10 : 0).p);
     buf_deinit(&out);
 }
@@ -147,7 +149,8 @@ static void get(void)
 static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
 {
     (void)arg;
-    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes, (long long)o->modified_ms);
+    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
+                 (long long)o->modified_ms);
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 

@@ -34,7 +34,8 @@ static void read_config(const struct bind_type *type, void *object)
     struct err err;
     yaml_doc_deinit(&w.doc);
     w.doc = (struct yaml_doc){ 0 };
-    if (!yaml_parse(&w.doc, arena_printf(scenario_arena(), "{%.*s}", STR_ARG(input())), &err) || !bind_document(&b, type, w.doc.root, object, &err))
+    if (!yaml_parse(&w.doc, arena_printf(scenario_arena(), "{%.*s}", STR_ARG(input())), &err) ||
+        !bind_document(&b, type, w.doc.root, object, &err))
         fail_msg("%s", err.text);
     w.is_azure = type == &azure_config_bind;
 }
@@ -55,8 +56,9 @@ static void gcs(void)
     struct gcs_config c = { 0 };
     read_config(&gcs_config_bind, &c);
     w.s3 = gcs_as_s3(&c, scenario_option("emulator"));
-    scenario_say("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms", STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
-                 (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);
+    scenario_say("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms", STR_ARG(w.s3.region),
+                 (unsigned long long)w.s3.part_size, (long long)w.s3.max_retries,
+                 (long long)w.s3.http_config.idle_conn_timeout_ms);
 }
 
 static void azure(void)
@@ -65,7 +67,8 @@ static void azure(void)
     struct err err;
     read_config(&azure_config_bind, &c);
     if (said(azure_place_of(scenario_arena(), &c, &w.azure, &err), &err))
-        scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p, STR_ARG(w.azure.account), w.azure.key.p, STR_ARG(w.azure.sas));
+        scenario_say("%s as %.*s, key \"%s\", signature \"%.*s\"", w.azure.url.p, STR_ARG(w.azure.account),
+                     w.azure.key.p, STR_ARG(w.azure.sas));
 }
 
 /* ---- what it is asked ---- */
@@ -73,15 +76,24 @@ static void azure(void)
 /* ask KIND METHOD [NAME] [--query=] [--range=] [--body=] [--md5=] [--sha256=] [--region=] [--signed] */
 static void ask(void)
 {
-    static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"), STR_INIT("part"), STR_INIT("removes") };
+    static const struct str kinds[] = { STR_INIT("plain"), STR_INIT("reads"), STR_INIT("creates"), STR_INIT("part"),
+                                        STR_INIT("removes") };
     static const struct sigv4_credentials keys = { .access_key = STR_INIT("AK"), .secret_key = STR_INIT("SK") };
-    const struct rest_ask asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds), scenario_word(1)), scenario_word(2).p, scenario_word(3),
-                                    scenario_option("query"), scenario_option("range"), scenario_option("body"), scenario_option("md5"),
+    const struct rest_ask asked = { (enum rest_kind)str_index(kinds, ARRAY_LEN(kinds), scenario_word(1)),
+                                    scenario_word(2).p,
+                                    scenario_word(3),
+                                    scenario_option("query"),
+                                    scenario_option("range"),
+                                    scenario_option("body"),
+                                    scenario_option("md5"),
                                     scenario_option("sha256") };
-    const struct s3_place place = { &w.s3, scenario_option("region"), STR("key"), scenario_has("signed") ? &keys : NULL, NOW };
+    const struct s3_place place = { &w.s3, scenario_option("region"), STR("key"), scenario_has("signed") ? &keys : NULL,
+                                    NOW };
     struct rest_request q;
     struct err err;
-    if (!said(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &asked, &q, &err) : s3_request(scenario_arena(), &place, &asked, &q, &err), &err))
+    if (!said(w.is_azure ? azure_request(scenario_arena(), &w.azure, NOW, &asked, &q, &err)
+                         : s3_request(scenario_arena(), &place, &asked, &q, &err),
+              &err))
         return;
     scenario_say("%s%s", q.url.p, q.url_is_secret ? " (secret)" : "");
     for (size_t i = 0; i < q.headers_count; i++)
@@ -92,8 +104,11 @@ static void ask(void)
 static void query(void)
 {
     const bool recursive = scenario_has("recursive");
-    scenario_say("%s", (w.is_azure ? azure_list_query(scenario_arena(), scenario_word(1), recursive, scenario_option("after"))
-                                   : s3_list_query(scenario_arena(), &w.s3, scenario_word(1), recursive, scenario_option("after"))).p);
+    scenario_say("%s",
+                 (w.is_azure
+                      ? azure_list_query(scenario_arena(), scenario_word(1), recursive, scenario_option("after"))
+                      : s3_list_query(scenario_arena(), &w.s3, scenario_word(1), recursive, scenario_option("after")))
+                     .p);
 }
 
 /* Of an upload in two. */
@@ -120,7 +135,8 @@ static void headers(void)
 static bool say_object(void *arg, const struct bucket_object *o, struct err *err)
 {
     (void)arg;
-    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes, (long long)o->modified_ms);
+    scenario_say("%.*s: %llu bytes at %lld", STR_ARG(o->name), (unsigned long long)o->size_bytes,
+                 (long long)o->modified_ms);
     return !scenario_has("one") || err_set(err, ERR_LIMIT, "enough");
 }
 
@@ -130,7 +146,9 @@ static void page(void)
     struct str after = STR("untouched");
     struct err err;
     if (said(w.is_azure ? azure_list_page(scenario_arena(), input(), say_object, NULL, &after, &err)
-                        : s3_list_page(scenario_arena(), &w.s3, scenario_option("folder"), input(), say_object, NULL, &after, &err), &err))
+                        : s3_list_page(scenario_arena(), &w.s3, scenario_option("folder"), input(), say_object, NULL,
+                                       &after, &err),
+             &err))
         scenario_say("next: %.*s.", STR_ARG(after));
 }
 
@@ -152,7 +170,8 @@ static void refused(void)
 /* What begins with "no" is not set. */
 static struct str environment(const char *name)
 {
-    return str_starts(str_c(name), STR("no")) ? (struct str){ 0 } : arena_printf(scenario_arena(), "v%zu", strlen(name));
+    return str_starts(str_c(name), STR("no")) ? (struct str){ 0 }
+                                              : arena_printf(scenario_arena(), "v%zu", strlen(name));
 }
 
 /* expand TEXT, or --name=N: a variable of so many characters. Nothing is behind the text, not even a NUL. */
@@ -174,8 +193,8 @@ static void open_store(void)
     struct err err;
     struct objstore *o = objstore_open(input(), environment, site.fs, STR("test"), &err);
     if (said(o != NULL, &err))
-        scenario_say("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)), STR_ARG(objstore_folder(o)),
-                     buf_view(&objstore_bucket(o)->prefix).p);
+        scenario_say("name \"%.*s\", folder \"%.*s\", prefix \"%s\"", STR_ARG(objstore_name(o)),
+                     STR_ARG(objstore_folder(o)), buf_view(&objstore_bucket(o)->prefix).p);
     objstore_free(o);
 }
 
@@ -189,10 +208,22 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "s3", s3 },     { "gcs", gcs },       { "azure", azure },     { "ask", ask },       { "query", query },     { "parts", parts }, { "headers", headers },
-        { "page", page }, { "region", region }, { "refused", refused }, { "expand", expand }, { "open", open_store }, { 0 },
+        { "s3", s3 },
+        { "gcs", gcs },
+        { "azure", azure },
+        { "ask", ask },
+        { "query", query },
+        { "parts", parts },
+        { "headers", headers },
+        { "page", page },
+        { "region", region },
+        { "refused", refused },
+        { "expand", expand },
+        { "open", open_store },
+        { 0 },
     };
-    static const char *const paths[] = { "tests/unit/objstore/rest.scn", "tests/unit/objstore/s3.scn", "tests/unit/objstore/azure.scn",
-                                         "tests/unit/objstore/objstore_config.scn", NULL };
+    static const char *const paths[] = { "tests/unit/objstore/rest.scn", "tests/unit/objstore/s3.scn",
+                                         "tests/unit/objstore/azure.scn", "tests/unit/objstore/objstore_config.scn",
+                                         NULL };
     return scenario_main(&(struct scenario_world){ spy_bucket_begin, end, verbs }, paths);
 }

@@ -21,9 +21,16 @@ static void shipper(void)
     char dir[] = "tsdb", source[] = "ruler";
     end_process();
     registry = metric_registry_new();
-    s = shipper_new(&(struct shipper_options){ .fs = site.fs, .dir = str_c(dir), .file_name = scenario_option("file"), .bucket = site.bucket,
-                                               .source = str_c(source), .staged = scenario_has("staged"), .compacted = scenario_has("compacted"),
-                                               .go_on = scenario_has("go-on"), .hashes = scenario_has("hashes"), .registry = registry });
+    s = shipper_new(&(struct shipper_options){ .fs = site.fs,
+                                               .dir = str_c(dir),
+                                               .file_name = scenario_option("file"),
+                                               .bucket = site.bucket,
+                                               .source = str_c(source),
+                                               .staged = scenario_has("staged"),
+                                               .compacted = scenario_has("compacted"),
+                                               .go_on = scenario_has("go-on"),
+                                               .hashes = scenario_has("hashes"),
+                                               .registry = registry });
     dir[0] = source[0] = '?';
 }
 
@@ -47,9 +54,11 @@ static void state(void)
     for (size_t i = 1; scenario_word(i).n; i++) {
         const struct ulid u = spy_ulid(scenario_word(i));
         if (scenario_has("list"))
-            scenario_say("%s %s", u.text, shipper_list_lacks(site.fs, scenario_option("list"), &u) ? "is lacking" : "is not lacking");
+            scenario_say("%s %s", u.text,
+                         shipper_list_lacks(site.fs, scenario_option("list"), &u) ? "is lacking" : "is not lacking");
         else
-            scenario_say("%s %s%s", u.text, shipper_needs(s, &u) ? "is needed" : "is done with", shipper_is_stuck(s, &u) ? ", stuck" : "");
+            scenario_say("%s %s%s", u.text, shipper_needs(s, &u) ? "is needed" : "is done with",
+                         shipper_is_stuck(s, &u) ? ", stuck" : "");
     }
 }
 
@@ -67,7 +76,14 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "shipper", shipper }, { "round", rounds }, { "rounds", rounds }, { "state", state }, { "counters", counters }, SPY_BLOCKS_VERBS, { 0 },
+        { "shipper", shipper },
+        { "round", rounds },
+        { "rounds", rounds },
+        { "state", state },
+        { "counters", counters },
+        SPY_BLOCKS_VERBS,
+        { 0 },
     };
-    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs }, (const char *const[]){ "tests/unit/shipper/rounds.scn", NULL });
+    return scenario_main(&(struct scenario_world){ spy_blocks_begin, end, verbs },
+                         (const char *const[]){ "tests/unit/shipper/rounds.scn", NULL });
 }

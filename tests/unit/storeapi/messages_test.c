@@ -136,11 +136,14 @@ static void request(void)
     struct err err;
     if (store_request_read(scenario_arena(), kind, pb_of_text(scenario_word(2)), &q, &err)) {
         matchers_write(&b, &q.matchers);
-        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", resolution %lld, aggregates %#x, skip %d, batch %zu, shard %s.",
-                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort, STR_ARG(q.label), (long long)q.resolution_ms, q.aggregates,
-                     q.skip_chunks, q.batch, pb_as_text(q.shard_of));
+        scenario_say("%s in [%lld, %lld] without %zu, limit %zu, abort %d, label \"%.*s\", resolution %lld, aggregates "
+                     "%#x, skip %d, batch %zu, shard %s.",
+                     b.p, (long long)q.mint, (long long)q.maxt, q.without.n, q.limit, q.abort, STR_ARG(q.label),
+                     (long long)q.resolution_ms, q.aggregates, q.skip_chunks, q.batch, pb_as_text(q.shard_of));
         if (scenario_has("hints"))
-            q.hints = (struct select_hints){ .step_ms = 7, .range_ms = 8, .function = STR("sum"), .grouping = kinds, .grouping_count = 2, .by = true };
+            q.hints = (struct select_hints){
+                .step_ms = 7, .range_ms = 8, .function = STR("sum"), .grouping = kinds, .grouping_count = 2, .by = true
+            };
         buf_reset(&b);
         store_request_write(&b, q.kind, &q);
         say_and_free(&b);
@@ -175,7 +178,8 @@ static void say_warning(void *arg, struct str text)
 static void frame(void)
 {
     struct err err;
-    if (!store_frame_read(scenario_arena(), pb_of_text(scenario_word(1)), &(struct store_frame_calls){ say_series, say_warning, NULL }, &err))
+    if (!store_frame_read(scenario_arena(), pb_of_text(scenario_word(1)),
+                          &(struct store_frame_calls){ say_series, say_warning, NULL }, &err))
         scenario_say_err(&err);
 }
 
@@ -224,8 +228,8 @@ static void info(void)
         scenario_say_err(&err);
         return;
     }
-    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d", i.has_rules, i.has_metadata, i.has_targets, i.has_exemplars,
-                 i.has_query, i.has_status);
+    scenario_say("rules %d, metadata %d, targets %d, exemplars %d, query %d, status %d", i.has_rules, i.has_metadata,
+                 i.has_targets, i.has_exemplars, i.has_query, i.has_status);
     store_info_write(&b, &i);
     say_and_free(&b);
 }
@@ -235,7 +239,13 @@ static void nothing(void)
 }
 
 static const struct scenario_verb verbs[] = {
-    { "request", request }, { "shard", shard }, { "frame", frame }, { "chunks", chunks }, { "texts", texts }, { "info", info }, { 0 },
+    { "request", request },
+    { "shard", shard },
+    { "frame", frame },
+    { "chunks", chunks },
+    { "texts", texts },
+    { "info", info },
+    { 0 },
 };
 
 int main(void)

@@ -33,5 +33,6 @@ static void nothing(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = { { "ask", ask }, { 0 } };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, (const char *const[]){ "tests/unit/storeapi/reflection.scn", NULL });
+    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs },
+                         (const char *const[]){ "tests/unit/storeapi/reflection.scn", NULL });
 }

@@ -6,8 +6,8 @@
 
 static enum store_topic topic(void)
 {
-    static const struct str names[STORE_TOPICS] = { STR_INIT("rules"), STR_INIT("targets"), STR_INIT("metadata"), STR_INIT("exemplars"),
-                                                    STR_INIT("statistics") };
+    static const struct str names[STORE_TOPICS] = { STR_INIT("rules"), STR_INIT("targets"), STR_INIT("metadata"),
+                                                    STR_INIT("exemplars"), STR_INIT("statistics") };
     return (enum store_topic)str_index(names, STORE_TOPICS, scenario_word(1));
 }
 
@@ -90,7 +90,8 @@ static void timestamp(void)
     struct buf b = { 0 };
     struct json_writer w;
     json_writer_init(&w, &b);
-    store_target_write_json(&w, pb_of_text(arena_printf(scenario_arena(), "7{%.*s}", STR_ARG(scenario_word(1)))), true, NULL);
+    store_target_write_json(&w, pb_of_text(arena_printf(scenario_arena(), "7{%.*s}", STR_ARG(scenario_word(1)))), true,
+                            NULL);
     const struct str rest = str_from(buf_view(&b), str_find(buf_view(&b), STR("\"lastScrape\"")));
     scenario_say("%lld s %d ns, %.*s", (long long)t.s, (int)t.ns, STR_ARG(str_sub(rest, 0, str_find_byte(rest, ','))));
     buf_deinit(&b);
@@ -102,7 +103,9 @@ static void nothing(void)
 
 int main(void)
 {
-    static const struct scenario_verb verbs[] = { { "path", path }, { "data", data }, { "send", send_topic }, { "json", json }, { "time", timestamp }, { 0 } };
-    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs },
-                         (const char *const[]){ "tests/unit/storeapi/topics.scn", "tests/unit/storeapi/topics_json.scn", NULL });
+    static const struct scenario_verb verbs[] = { { "path", path }, { "data", data },      { "send", send_topic },
+                                                  { "json", json }, { "time", timestamp }, { 0 } };
+    return scenario_main(
+        &(struct scenario_world){ nothing, nothing, verbs },
+        (const char *const[]){ "tests/unit/storeapi/topics.scn", "tests/unit/storeapi/topics_json.scn", NULL });
 }
