@@ -159,12 +159,10 @@ static bool tls_check(struct web_tls_config *c, struct err *err)
         !one_form(c->key, "key", c->key_file, "key_file", err) || !client_auth_of(c, err))
         return false;
     bool ca = c->client_ca.n || c->client_ca_file.n;
-    bool verifies =
-        c->client_auth == WEB_CLIENT_AUTH_VERIFY_IF_GIVEN || c->client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
     if (c->client_ca.n && c->client_ca_file.n)
         return err_set(err, ERR_INVALID, "only one of client_ca and client_ca_file must be configured");
-    if (ca && !verifies)
-        return err_set(err, ERR_INVALID, "Client CA's have been configured without a Client Auth Policy");
+    if (ca && c->client_auth == WEB_CLIENT_AUTH_NONE)
+        return err_set(err, ERR_INVALID, "client CA's have been configured without a Client Auth Policy");
     if (c->client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY && !ca)
         return err_set(err, ERR_INVALID, "Client Auth Policy %.*s needs a client CA", STR_ARG(c->client_auth_type));
     if (c->min_version && c->max_version && c->max_version < c->min_version)

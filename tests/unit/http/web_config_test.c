@@ -71,7 +71,7 @@ static void objections_are_the_toolkits(void **state)
     refuses("tls_server_config: {cert: a}", "missing one of key or key_file");
     refuses("tls_server_config: {cert: a, key: b, client_auth_type: X}", "Invalid ClientAuth: X");
     refuses("tls_server_config: {cert: a, key: b, client_ca: c}",
-            "Client CA's have been configured without a Client Auth Policy");
+            "client CA's have been configured without a Client Auth Policy");
     refuses("tls_server_config: {cipher_suites: [a]}", "unknown cipher: a");
     refuses("tls_server_config: {curve_preferences: [a]}", "unknown curve: a");
     refuses("tls_server_config: {min_version: TLS9}", "unknown TLS version: TLS9");
@@ -101,6 +101,19 @@ static void the_mesh_needs_both_sides(void **state)
     arena_deinit(&a);
 }
 
+static void a_client_ca_goes_with_any_policy_that_asks_for_a_certificate(void **state)
+{
+    (void)state;
+    struct arena a;
+    struct web_config c;
+    struct err err = { 0 };
+    arena_init(&a, 1 << 20);
+    assert_true(web_config_parse(&a, STR("tls_server_config: {cert: a, key: b, client_ca: c, client_auth_type: RequestClientCert}"),
+                                 STR("/etc"), NULL, &c, &err));
+    assert_int_equal(c.tls.client_auth, WEB_CLIENT_AUTH_REQUEST);
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -108,6 +121,7 @@ int main(void)
         cmocka_unit_test(an_empty_file_switches_everything_off),
         cmocka_unit_test(objections_are_the_toolkits),
         cmocka_unit_test(the_mesh_needs_both_sides),
+        cmocka_unit_test(a_client_ca_goes_with_any_policy_that_asks_for_a_certificate),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
