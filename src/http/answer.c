@@ -170,7 +170,7 @@ static bool read_chunk_size(struct http_answer *a, struct str line, struct err *
     struct str digits;
     str_split(&line, ';', &digits);
     digits = str_trim(digits);
-    if (digits.n > 15 || !num_parse_u64(digits, 16, &a->left))
+    if (digits.n > 16 || !num_parse_u64(digits, 16, &a->left))
         return err_set(err, ERR_IO, "invalid byte in chunk length");
     a->part = a->left ? ANSWER_CHUNK : ANSWER_TRAILER;
     return true;

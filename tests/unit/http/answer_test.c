@@ -47,6 +47,7 @@ static void heads_are_read_as_leniently_as_in_go(void **state)
     for (size_t step = 1; step < 80; step += 13) {
         expect("HTTP/1.1 200 OK\r\nX: a\r\n b\r\nContent-Length:\r\n\t2\r\n\r\nhello", step, false, "200 stays he");
         expect("HTTP/1.1  200  OK\r\n\r\nhello", step, true, "200 goes hello");
+        expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0000000000000002\r\nhe\r\n0\r\n\r\n", step, false, "200 stays he");
         expect("HTTP/2.0 200\r\n\r\nhello", step, true, "200 goes hello");
         expect("HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nhello", step, true, "200 goes hello");
     }
