@@ -135,7 +135,7 @@ static struct str unquote(struct arena *a, struct str s)
     char *p = arena_alloc(a, s.n);
     size_t n = 0;
     for (size_t i = 1; i + 1 < s.n; i++) {
-        if (s.p[i] == '\\' && i + 2 < s.n)
+        if (s.p[i] == '\\' && i + 2 < s.n && str_find_byte(STR("()<>@,;:\\\"/[]?="), s.p[i + 1]) != STR_NPOS)
             i++;
         p[n++] = s.p[i];
     }

@@ -63,6 +63,8 @@ static void media_types_are_parsed_with_their_parameters(void **state)
     assert_true(str_eq(http_media_param(&m, STR("q")), STR("a\"b;c")));
     assert_true(http_media_type_parse(&a, STR("a/b; c=d; C=\"d\""), &m, &err)); /* said twice, not two things */
     assert_int_equal(m.params_count, 1);
+    assert_true(http_media_type_parse(&a, STR("a/b; c=\"d\\e\""), &m, &err)); /* a letter is never escaped */
+    assert_true(str_eq(http_media_param(&m, STR("c")), STR("d\\e")));
     static const char *const bad[] = { "", " ", ";a=b", "a b/c", "text/", "text/a b", "text/plain; x", "text/plain; x=a b",
                                        "text/plain; a=1; a=2" };
     for (size_t i = 0; i < ARRAY_LEN(bad); i++)
