@@ -156,6 +156,83 @@ static void an_array_keeps_its_elements_as_it_grows(void **state)
     arena_deinit(&a);
 }
 
+enum { MIB = 1 << 20 };
+
+static void blocks_double_up_to_a_mebibyte_and_begin_again_after_a_reset(void **state)
+{
+    (void)state;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    const size_t first = a.block_bytes;
+    for (size_t size = first, round = 0; round < 11; round++) {
+        uint64_t before = alloc_count();
+        char *begin = arena_alloc(&a, 1);
+        assert_ptr_equal(arena_alloc(&a, size - 16), begin + 16); /* to its last byte */
+        assert_int_equal(alloc_count() - before, 1);
+        size = size < MIB / 2 ? 2 * size : MIB;
+        assert_int_equal(a.block_bytes, size);
+    }
+    arena_reset(&a);
+    assert_int_equal(a.block_bytes, 2 * first);
+    assert_int_equal(a.used_bytes, 0);
+    arena_deinit(&a);
+    assert_true(a.block_bytes == first && a.limit_bytes == ARENA_NO_LIMIT && !a.head);
+    arena_alloc(&a, MIB);
+    arena_reset(&a);
+    assert_int_equal(a.block_bytes, MIB);
+    arena_deinit(&a);
+}
+
+/* How many of so many blocks come from the heap. */
+static uint64_t fresh_blocks(struct arena *a, size_t blocks, size_t bytes)
+{
+    uint64_t before = alloc_count();
+    for (size_t i = 0; i < blocks; i++)
+        arena_alloc(a, bytes);
+    arena_deinit(a);
+    return alloc_count() - before;
+}
+
+static void the_stock_keeps_ten_blocks_of_its_size_for_arenas_that_recycle(void **state)
+{
+    (void)state;
+    struct arena a, plain;
+    arena_init_recycled(&a, ARENA_NO_LIMIT);
+    arena_init(&plain, ARENA_NO_LIMIT);
+    fresh_blocks(&a, 11, MIB);
+    assert_int_equal(fresh_blocks(&a, 11, MIB), 1);
+    assert_int_equal(fresh_blocks(&a, 1, 1), 0);
+    assert_int_equal(fresh_blocks(&a, 1, MIB + 1), 1);
+    assert_int_equal(fresh_blocks(&plain, 1, MIB), 1);
+
+    struct arena holder = a;
+    for (size_t i = 0; i < 10; i++)
+        arena_alloc(&holder, MIB);
+    fresh_blocks(&plain, 1, MIB);
+    fresh_blocks(&a, 1, MIB + 1);
+    assert_int_equal(fresh_blocks(&a, 1, MIB), 1); /* neither has gone into the stock */
+    arena_deinit(&holder);
+}
+
+static void a_text_takes_its_bytes_and_a_nul_rounded_up(void **state)
+{
+    (void)state;
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t n = 15; n <= 16; n++) {
+        const struct str text = str_of("ABCDEFGHIJKLMNOPQ", n);
+        const size_t each = n < 16 ? 16 : 32;
+        assert_string_equal(arena_lower(&a, text).p, n < 16 ? "abcdefghijklmno" : "abcdefghijklmnop");
+        assert_int_equal(strlen(arena_str(&a, text).p), n);
+        assert_int_equal(strlen(arena_concat(&a, &text, 1).p), n);
+        assert_int_equal(strlen(arena_printf(&a, "%.*s", STR_ARG(text)).p), n);
+        assert_int_equal(a.used_bytes, 4 * each);
+        assert_ptr_not_equal(arena_alloc(&a, 0), arena_alloc(&a, 0));
+        arena_reset(&a);
+    }
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -167,6 +244,9 @@ int main(void)
         cmocka_unit_test(a_warm_arena_allocates_nothing),
         cmocka_unit_test(strings_are_copies_with_a_nul),
         cmocka_unit_test(large_requests_get_their_own_block),
+        cmocka_unit_test(blocks_double_up_to_a_mebibyte_and_begin_again_after_a_reset),
+        cmocka_unit_test(the_stock_keeps_ten_blocks_of_its_size_for_arenas_that_recycle),
+        cmocka_unit_test(a_text_takes_its_bytes_and_a_nul_rounded_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

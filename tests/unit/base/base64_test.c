@@ -5,6 +5,7 @@
 #include <cmocka.h>
 
 #include "base/base64.h"
+#include "base/mem.h"
 #include "base/rng.h"
 
 static void rfc_4648_vectors_hold(void **state)
@@ -93,6 +94,43 @@ static void hex_reads_either_case(void **state)
     buf_deinit(&b);
 }
 
+static void a_fault_is_named_by_its_place_and_what_came_before_stays(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *text;
+        enum base64_shape shape;
+        size_t at;
+        const char *decoded;
+    } cases[] = {
+        { "\nZm9v", BASE64_STD, STR_NPOS, "foo" }, { "Zm9vZ", BASE64_STD, 4, "foo" },  { "Zm9vZg", BASE64_STD, 4, "foof" },
+        { "Zm9vZ", BASE64_STD_RAW, 4, "foo" },     { "Zm9v!", BASE64_STD, 4, "foo" },  { "Z=", BASE64_STD, 1, "" },
+        { "Zg=", BASE64_STD, 3, "f" },             { "Zg=x", BASE64_STD, 2, "f" },     { "Zg!=", BASE64_STD, 2, "f" },
+        { "Zg==\nx", BASE64_STD, 5, "f" },         { "Zm8==", BASE64_URL, 4, "fo" },   { "Zm8=", BASE64_URL_RAW, 3, "fo" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf b = { 0 };
+        const size_t n = strlen(cases[i].text);
+        char *exact = mem_dup(cases[i].text, n);
+        assert_int_equal(base64_decode_until(str_of(exact, n), cases[i].shape, &b), cases[i].at);
+        assert_string_equal(buf_view(&b).p, cases[i].decoded);
+        mem_free(exact);
+        buf_deinit(&b);
+    }
+}
+
+static void hex_wants_two_digits_for_each_byte(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    assert_false(hex_decode(STR("g0"), &b));
+    assert_false(hex_decode(str_of("000", 1), &b));
+    assert_null(b.p);
+    assert_true(hex_decode(str_of("4142", 2), &b));
+    assert_string_equal(b.p, "A");
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -101,6 +139,8 @@ int main(void)
         cmocka_unit_test(alphabets_differ_in_two_characters),
         cmocka_unit_test(decoding_is_as_strict_as_gos),
         cmocka_unit_test(hex_reads_either_case),
+        cmocka_unit_test(a_fault_is_named_by_its_place_and_what_came_before_stays),
+        cmocka_unit_test(hex_wants_two_digits_for_each_byte),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,6 +7,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/rng.h"
 
 static void content_is_always_nul_terminated(void **state)
 {
@@ -153,6 +154,65 @@ static void growth_at_least_doubles(void **state)
     assert_true(mem_grow(SIZE_MAX / 2 + 1, SIZE_MAX) == SIZE_MAX);
 }
 
+static void any_mix_of_appends_agrees_with_an_array_up_to_the_limit(void **state)
+{
+    (void)state;
+    char piece[300], want[2000];
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (int round = 0; round < 400; round++) {
+        struct buf b = { .limit_bytes = round % 4 ? 1 + (size_t)rng_below(&rng, round % 2 ? 80 : 900) : 0 };
+        size_t n = 0;
+        bool overflow = false;
+        while (n + sizeof piece < sizeof want && rng_below(&rng, 40)) {
+            const uint64_t how = rng_below(&rng, 6);
+            size_t more = how == 0 ? 1 : (size_t)(rng_below(&rng, 8) ? rng_below(&rng, 6) : 254 + rng_below(&rng, 4));
+            memset(piece, 'a' + (int)(n % 26), sizeof piece);
+            if (how == 0)
+                buf_byte(&b, piece[0]);
+            else if (how == 1)
+                buf_fill(&b, piece[0], more);
+            else if (how == 2)
+                buf_printf(&b, "%.*s", (int)more, piece);
+            else if (how == 3)
+                buf_reserve(&b, more);
+            else
+                buf_append(&b, piece, more);
+            assert_true(how != 3 || b.capacity > b.n + more);
+            overflow |= how != 3 && b.limit_bytes && n + more > b.limit_bytes;
+            memcpy(want + n, piece, more);
+            n += how == 3 || overflow ? 0 : more;
+            want[n] = 0;
+            assert_true(b.n == n && b.overflow == overflow);
+            assert_string_equal(buf_view(&b).p, want);
+        }
+        buf_deinit(&b);
+    }
+}
+
+static void room_is_made_only_when_it_is_needed(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    buf_fill(&b, 'x', 0);
+    buf_append(&b, NULL, 0);
+    buf_c(&b, NULL);
+    assert_null(b.p);
+    buf_reserve(&b, 100);
+    assert_int_equal(b.capacity, 101);
+    buf_fill(&b, 'x', 100);
+    assert_int_equal(b.capacity, 101);
+    buf_fill(&b, 'x', 200);
+    assert_int_equal(b.capacity, 301);
+    buf_deinit(&b);
+    buf_byte(&b, 'x');
+    for (size_t capacity = 28; capacity < 200; capacity *= 2) {
+        assert_int_equal(b.capacity, capacity);
+        buf_fill(&b, 'x', capacity - b.n);
+    }
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -166,6 +226,8 @@ int main(void)
         cmocka_unit_test(taking_leaves_an_empty_buffer),
         cmocka_unit_test(a_borrowed_array_never_grows),
         cmocka_unit_test(growth_at_least_doubles),
+        cmocka_unit_test(any_mix_of_appends_agrees_with_an_array_up_to_the_limit),
+        cmocka_unit_test(room_is_made_only_when_it_is_needed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

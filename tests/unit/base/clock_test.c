@@ -5,6 +5,7 @@
 #include <cmocka.h>
 
 #include "base/clock.h"
+#include "base/mem.h"
 #include "base/rng.h"
 
 static const char *nano(struct wire_time t, int32_t offset_s)
@@ -164,6 +165,74 @@ static void arithmetic_is_inverse(void **state)
     assert_true(mono_add(MONO_NEVER, 5).ms == INT64_MAX);
 }
 
+static void years_of_any_length_are_written(void **state)
+{
+    (void)state;
+    static const struct {
+        struct wire_time t;
+        const char *ms, *nano;
+    } cases[] = {
+        { { 1767323045, 678999999 }, "2026-01-02T03:04:05.678Z", "2026-01-02T03:04:05.678999999Z" },
+        { { 253402300799, 100000000 }, "9999-12-31T23:59:59.100Z", "9999-12-31T23:59:59.1Z" },
+        { { 253402300800, 7000000 }, "10000-01-01T00:00:00.007Z", "10000-01-01T00:00:00.007Z" },
+        { { -62167219200, 0 }, "0000-01-01T00:00:00.000Z", "0000-01-01T00:00:00Z" },
+        { { -62167219201, 0 }, "-0001-12-31T23:59:59.000Z", "-0001-12-31T23:59:59Z" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf b = { 0 };
+        rfc3339_write_ms(&b, cases[i].t);
+        assert_string_equal(b.p, cases[i].ms);
+        assert_string_equal(nano(cases[i].t, 0), cases[i].nano);
+        buf_deinit(&b);
+    }
+}
+
+static void a_time_that_is_cut_or_has_one_wrong_byte_is_none(void **state)
+{
+    (void)state;
+    const struct str whole = STR("2026-12-31T23:59:59,5+00:01");
+    struct wire_time t;
+    int32_t offset;
+    for (size_t n = 0; n < whole.n; n++) {
+        char *cut = mem_dup(whole.p, n), *wrong = mem_dup(whole.p, whole.n);
+        wrong[n] = 'x';
+        assert_false(rfc3339_parse(str_of(cut, n), &t, &offset));
+        assert_false(rfc3339_parse(str_of(wrong, whole.n), &t, &offset));
+        mem_free(cut);
+        mem_free(wrong);
+    }
+    assert_true(rfc3339_parse(whole, &t, &offset));
+    assert_string_equal(nano(t, offset), "2026-12-31T23:59:59.5+00:01");
+    assert_true(rfc3339_parse(STR("1970-01-01T1:00:00Z"), &t, NULL) && t.s == 3600);
+    assert_false(rfc3339_parse(STR("1970-01-01T:00:00Z"), &t, NULL));
+    assert_false(rfc3339_parse(STR("1970-01-01T00:00:00+00:61"), &t, NULL));
+}
+
+static void months_are_as_long_as_the_calendar_says(void **state)
+{
+    (void)state;
+    for (int64_t year = 1896; year <= 2004; year++)
+        for (int month = 1; month <= 12; month++) {
+            const struct civil first = { .year = year, .month = month, .day = 1 };
+            const struct civil next = { .year = year, .month = month + 1, .day = 1 };
+            assert_int_equal(days_in_month(year, month) * 86400, civil_to_unix(&next) - civil_to_unix(&first));
+        }
+}
+
+static void sums_carry_at_a_whole_second_and_stop_at_the_ends(void **state)
+{
+    (void)state;
+    struct civil c;
+    struct wire_time t = wire_time_add_ns((struct wire_time){ 1, 999999999 }, 1);
+    assert_true(t.s == 2 && t.ns == 0);
+    assert_true(wire_time_add_ms((struct wire_time){ INT64_MAX, 0 }, 1000).s == INT64_MAX);
+    assert_true(wire_time_add_ms((struct wire_time){ INT64_MIN, 0 }, -1).s == INT64_MIN);
+    assert_true(wire_time_sub_ns((struct wire_time){ INT64_MIN, 0 }, t) == INT64_MIN);
+    assert_int_equal(wire_time_to_ms((struct wire_time){ 1, 1000000 }), 1001);
+    civil_from_unix(-86400, 7, 0, &c);
+    assert_true(c.day == 31 && c.hour == 0 && c.ns == 7);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -174,6 +243,10 @@ int main(void)
         cmocka_unit_test(rfc3339_is_read_as_go_does),
         cmocka_unit_test(milliseconds_floor_and_saturate),
         cmocka_unit_test(arithmetic_is_inverse),
+        cmocka_unit_test(years_of_any_length_are_written),
+        cmocka_unit_test(a_time_that_is_cut_or_has_one_wrong_byte_is_none),
+        cmocka_unit_test(months_are_as_long_as_the_calendar_says),
+        cmocka_unit_test(sums_carry_at_a_whole_second_and_stop_at_the_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

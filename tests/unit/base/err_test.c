@@ -72,6 +72,39 @@ static void long_texts_are_cut_between_runes(void **state)
     }
 }
 
+static void only_a_rune_that_does_not_fit_is_dropped(void **state)
+{
+    (void)state;
+    static const char *const runes[] = { "a", "\xc2\x80", "\xe0\xa0\x80", "\xf0\x90\x80\x80" };
+    for (size_t size = 1; size <= 4; size++)
+        for (size_t room = 0; room <= 5; room++) {
+            struct err set, wrapped;
+            const int before = ERR_TEXT_MAX - 1 - (int)room;
+            const size_t want = (size_t)before + (room < size ? 0 : room < 2 * size ? size : 2 * size);
+            err_set(&set, ERR_IO, "%*s%s%s", before, "", runes[size - 1], runes[size - 1]);
+            err_set(&wrapped, ERR_IO, "%s%s", runes[size - 1], runes[size - 1]);
+            err_wrap(&wrapped, "%*s", before - 2, "");
+            assert_int_equal(strlen(set.text), want);
+            assert_int_equal(strlen(wrapped.text), want);
+        }
+}
+
+static void an_errno_has_its_code_and_needs_no_prefix(void **state)
+{
+    (void)state;
+    static const int cases[][2] = { { EDQUOT, ERR_LIMIT },      { EFBIG, ERR_LIMIT },        { EEXIST, ERR_CONFLICT },
+                                    { ETIMEDOUT, ERR_TIMEOUT }, { ECANCELED, ERR_CANCELLED } };
+    struct err err, copy = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        err_errno(&err, cases[i][0], "%s", "");
+        assert_int_equal(err.code, cases[i][1]);
+    }
+    assert_string_equal(err.text, "operation canceled");
+    assert_false(err_set_at(&err, ERR_CORRUPT, 1, 2, "%s", "x"));
+    assert_false(err_copy(&copy, &err));
+    assert_true(copy.code == ERR_CORRUPT && copy.column == 2 && strcmp(copy.text, "x") == 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -79,6 +112,8 @@ int main(void)
         cmocka_unit_test(place_is_kept_by_wrapping_and_dropped_by_set),
         cmocka_unit_test(system_errors_read_as_in_go),
         cmocka_unit_test(long_texts_are_cut_between_runes),
+        cmocka_unit_test(only_a_rune_that_does_not_fit_is_dropped),
+        cmocka_unit_test(an_errno_has_its_code_and_needs_no_prefix),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -158,6 +158,68 @@ static void a_path_is_a_folder_and_a_name(void **state)
     }
 }
 
+static bool no_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
+{
+    (void)fs, (void)f, (void)err;
+    *size = 0;
+    return true;
+}
+
+static void a_file_that_tells_no_size_is_read_to_its_end_within_the_limit(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct buf text = { 0 }, b = { 0 };
+    struct err err;
+    (void)state;
+    buf_fill(&text, 'x', 10000);
+    memfs_put(m, STR("f"), buf_view(&text));
+    assert_false(fs_read_file(memfs_fs(m), STR("f"), 9999, &b, &err));
+    assert_string_equal(err.text, "f: 10000 bytes are more than the limit of 9999");
+    memfs_fs(m)->size = no_size;
+    assert_false(fs_read_file(memfs_fs(m), STR("f"), 9999, &b, &err));
+    assert_string_equal(err.text, "f: more bytes than the limit of 9999");
+    assert_int_equal(b.n, 0);
+    assert_true(fs_read_file(memfs_fs(m), STR("f"), 10000, &b, &err));
+    assert_string_equal(b.p, text.p);
+    buf_deinit(&text);
+    buf_deinit(&b);
+    memfs_free(m);
+}
+
+static void what_an_interrupted_write_left_is_no_hindrance(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct err err;
+    (void)state;
+    memfs_put(m, STR("f.tmp"), STR("half of something"));
+    assert_true(fs_replace_file(memfs_fs(m), STR("f"), STR("new"), &err));
+    assert_true(holds(m, "f", STR("new")));
+    assert_false(fs_replace_file(memfs_fs(m), STR("none/f"), STR("new"), &err));
+    assert_int_equal(err.code, ERR_NOT_FOUND);
+    memfs_free(m);
+}
+
+static void a_tree_is_removed_down_to_64_folders_and_a_failure_is_told(void **state)
+{
+    (void)state;
+    for (size_t depth = 64; depth <= 65; depth++) {
+        struct memfs *m = memfs_new();
+        struct buf path = { 0 };
+        struct err err = { 0 };
+        for (size_t i = 0; i <= depth; i++)
+            buf_c(&path, i ? "/d" : "d");
+        assert_true(fs_mkdir_all(memfs_fs(m), STR_EMPTY, &err) && fs_mkdir_all(memfs_fs(m), buf_view(&path), &err));
+        memfs_set_faults(m, &(struct memfs_faults){ .stop_after_ops = UINT64_MAX });
+        assert_false(fs_mkdir_all(memfs_fs(m), STR("e/f"), &err));
+        memfs_set_faults(m, NULL);
+        assert_int_equal(fs_remove_tree(memfs_fs(m), STR("d"), &err), depth == 64);
+        assert_int_equal(fs_exists(memfs_fs(m), STR("d")), depth > 64);
+        assert_true(depth == 64 || str_ends(err_text(&err), STR("/d: more than 64 folders deep")));
+        buf_deinit(&path);
+        memfs_free(m);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -169,6 +231,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(trees_are_made_and_removed, setup, teardown),
         cmocka_unit_test_setup_teardown(unsynced_changes_are_lost_in_a_crash, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_is_locked_once, setup, teardown),
+        cmocka_unit_test(a_file_that_tells_no_size_is_read_to_its_end_within_the_limit),
+        cmocka_unit_test(what_an_interrupted_write_left_is_no_hindrance),
+        cmocka_unit_test(a_tree_is_removed_down_to_64_folders_and_a_failure_is_told),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

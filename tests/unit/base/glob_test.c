@@ -5,7 +5,11 @@
 #include <cmocka.h>
 
 #include "base/glob.h"
+#include "base/mem.h"
+#include "base/rng.h"
 #include "lib/memfs.h"
+
+#include <fnmatch.h>
 
 static void matches(const char *pattern, const char *name, bool want)
 {
@@ -129,11 +133,74 @@ static void globs_list_files_in_order(void **state)
     memfs_free(m);
 }
 
+/* Of these pieces, a pattern means the same to libc. */
+static void random_patterns_agree_with_fnmatch(void **state)
+{
+    (void)state;
+    static const char *const pieces[] = { "a", "b", "/", "*", "*", "?", "\\*", "\\[", "]", "[a]", "[*b]", "[a-b]", "[\\]-a]" };
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (int round = 0; round < 20000; round++) {
+        struct buf pattern = { 0 };
+        char name[6] = { 0 };
+        for (uint64_t n = 1 + rng_below(&rng, 4); n > 0; n--)
+            buf_c(&pattern, pieces[rng_below(&rng, ARRAY_LEN(pieces))]);
+        for (size_t i = 0, n = (size_t)rng_below(&rng, sizeof name); i < n; i++)
+            name[i] = "aaabb/*[]"[rng_below(&rng, 9)];
+        matches(pattern.p, name, fnmatch(pattern.p, name, FNM_PATHNAME) == 0);
+        buf_deinit(&pattern);
+    }
+}
+
+static void a_pattern_is_checked_to_its_end(void **state)
+{
+    (void)state;
+    static const char *const bad[] = { "[\\", "[a-", "[a-\\", "[\xff]", "[a", "*[", "x*y*\\", "x*[*y", "[a]\\" };
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
+        bool matched = true;
+        struct err err;
+        char *exact = mem_dup(bad[i], strlen(bad[i]));
+        assert_false(glob_match(str_of(exact, strlen(bad[i])), STR("a"), &matched, &err) || matched);
+        mem_free(exact);
+    }
+    matches("[\uFFFD]", "\uFFFD", true);
+}
+
+static void paths_begin_as_their_pattern_does_and_64_folders_may_be_patterns(void **state)
+{
+    (void)state;
+    struct memfs *m = memfs_new();
+    struct buf pattern = { 0 }, out = { 0 };
+    struct err err = { 0 };
+    memfs_put(m, STR("a/f"), STR("x"));
+    memfs_put(m, STR("b/*"), STR("x"));
+    memfs_put(m, STR("b/f"), STR("x"));
+    lists(memfs_fs(m), "?", "a b ");
+    lists(memfs_fs(m), "/[b]", "/b ");
+    lists(memfs_fs(m), "b/*", "b/* b/f ");
+    lists(memfs_fs(m), "\\b/\\*", "b/* ");
+    lists(memfs_fs(m), "*/f", "a/f b/f ");
+    lists(memfs_fs(m), "a//f", "a//f ");
+    lists(NULL, "a/*", "");
+    for (size_t i = 0; i <= 64; i++)
+        buf_c(&pattern, i ? "/*" : "*");
+    lists(memfs_fs(m), pattern.p, "");
+    buf_c(&pattern, "/*");
+    assert_false(glob_list(memfs_fs(m), buf_view(&pattern), &out, &err));
+    assert_string_equal(err.text, "pattern has too many directories");
+    assert_false(glob_list(memfs_fs(m), STR("[a/]/f"), &out, &err));
+    buf_deinit(&pattern);
+    memfs_free(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(patterns_mean_what_go_says),
         cmocka_unit_test(globs_list_files_in_order),
+        cmocka_unit_test(random_patterns_agree_with_fnmatch),
+        cmocka_unit_test(a_pattern_is_checked_to_its_end),
+        cmocka_unit_test(paths_begin_as_their_pattern_does_and_64_folders_may_be_patterns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -80,12 +80,27 @@ static void random_arming_keeps_the_order(void **state)
         assert_false(timer_is_armed(&t[i]));
 }
 
+static void a_heap_that_was_given_up_can_be_used_again(void **state)
+{
+    (void)state;
+    struct timer_heap h = { 0 };
+    struct timer_entry t[8] = { 0 };
+    for (int round = 0; round < 2; round++) {
+        for (size_t i = 0; i < ARRAY_LEN(t); i++)
+            timer_arm(&h, &t[i], at(1));
+        assert_int_equal(h.capacity, ARRAY_LEN(t));
+        timer_heap_deinit(&h);
+        assert_null(timer_pop(&h, at(1)));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_deadlines_fire_in_order_of_arming),
         cmocka_unit_test(nothing_fires_before_its_time),
         cmocka_unit_test(random_arming_keeps_the_order),
+        cmocka_unit_test(a_heap_that_was_given_up_can_be_used_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

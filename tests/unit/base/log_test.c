@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "lib/alloc_count.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <math.h>
 #include <stdio.h>
@@ -179,6 +180,104 @@ static void a_full_pipe_that_does_not_block_loses_no_line(void **state)
     assert_non_null(strstr(written(), "msg=m\n."));
 }
 
+/* What stands for the field in a line. */
+static const char *value_of(enum log_format format, struct log_field field)
+{
+    log_configure(LOG_DEBUG, format);
+    log_write(LOG_INFO, "x.c", 1, "m", &field, 1);
+    size_t n = strlen(written());
+    line[n - (format == LOG_JSON ? 2 : 1)] = 0;
+    return format == LOG_JSON ? strstr(line, "\"k\":") + 4 : strstr(line, " k=") + 3;
+}
+
+static void values_at_the_edges_are_slogs(void **state)
+{
+    (void)state;
+    const struct {
+        struct log_field field;
+        const char *text, *json;
+    } cases[] = {
+        { LOG_CSTR("k", "\r\t\b\f\x1f"), "\"\\r\\t\\b\\f\\x1f\"", "\"\\r\\t\\b\\f\\u001f\"" },
+        { LOG_CSTR("k", "é\u2029"), "\"é\\u2029\"", "\"é\\u2029\"" },
+        { LOG_CSTR("k", "\uFFFD"), "\"\uFFFD\"", "\"\uFFFD\"" },
+        { LOG_CSTR("k", "\u00ad"), "\"\\u00ad\"", "\"\u00ad\"" },
+        { LOG_CSTR("k", "\x80"), "\"\\x80\"", "\"\\ufffd\"" },
+        { LOG_STR("k", str_of("ab c", 2)), "ab", "\"ab\"" },
+        { LOG_F64("k", HUGE_VAL), "+Inf", "\"+Inf\"" },
+        { LOG_F64("k", -HUGE_VAL), "-Inf", "\"-Inf\"" },
+        { LOG_F64("k", 1234567.125), "1.234567125e+06", "1234567.125" },
+        { LOG_DUR("k", 9223372036854), "2562047h47m16.854s", "\"2562047h47m16.854s\"" },
+        { LOG_DUR("k", -9223372036854), "-2562047h47m16.854s", "\"-2562047h47m16.854s\"" },
+        { LOG_DUR("k", 9223372036855), "2562047h47m16.854775807s", "\"2562047h47m16.854775807s\"" },
+        { LOG_DUR("k", INT64_MIN), "-2562047h47m16.854775808s", "\"-2562047h47m16.854775808s\"" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_string_equal(value_of(LOG_LOGFMT, cases[i].field), cases[i].text);
+        assert_string_equal(value_of(LOG_JSON, cases[i].field), cases[i].json);
+    }
+}
+
+static void a_value_is_cut_at_4096_bytes_between_runes(void **state)
+{
+    (void)state;
+    char text[4200];
+    for (size_t before = 4091; before <= 4096; before++) {
+        memset(text, 'x', sizeof text);
+        memcpy(text + before, "\U0001F600", 4);
+        assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, sizeof text)))), before <= 4092 ? 4096 : before);
+    }
+    memset(text, 0x80, sizeof text); /* no rune is longer than four */
+    memset(text, 'x', 4090);
+    assert_int_equal(strlen(value_of(LOG_LOGFMT, LOG_STR("k", str_of(text, 4097)))), 4090 + strlen("\"\\x80\\x80\""));
+}
+
+static void a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib(void **state)
+{
+    (void)state;
+    char text[4096];
+    size_t longest = 0;
+    memset(text, 'x', sizeof text);
+    log_configure(LOG_DEBUG, LOG_JSON);
+    for (size_t n = 3900; n <= sizeof text; n++) {
+        const struct log_field full = LOG_STR("k", str_of(text, sizeof text));
+        log_write(LOG_INFO, "x.c", 1, "m", (struct log_field[]){ full, full, full, LOG_STR("k", str_of(text, n)) }, 4);
+        assert_true(str_ends(str_c(written()), STR("x\"}\n")));
+        longest = strlen(line) > longest ? strlen(line) : longest;
+    }
+    assert_int_equal(longest + strlen("<6>"), 16383);
+}
+
+static void a_log_that_cannot_be_written_changes_nothing(void **state)
+{
+    (void)state;
+    enum log_format format = LOG_JSON;
+    enum log_level level;
+    setenv("JOURNAL_STREAM", "1:2", 1);
+    log_set_fd(-1);
+    log_configure(LOG_WARN, LOG_LOGFMT);
+    errno = EDOM;
+    log_warn("lost");
+    assert_int_equal(errno, EDOM);
+    unsetenv("JOURNAL_STREAM");
+    log_set_fd(pipe_fds[1]);
+    log_set_clock(NULL);
+    log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
+    assert_string_equal(written(), "level=WARN source=x.c:1 msg=m\n");
+    log_set_clock(fixed_clock);
+    assert_true(log_format_parse(STR("logfmt"), &format) && format == LOG_LOGFMT);
+    assert_true(log_level_parse(STR("error"), &level) && level == LOG_ERROR);
+}
+
+/* The last: there is no way back. */
+static void lines_of_thanos_begin_otherwise(void **state)
+{
+    (void)state;
+    log_as_go_kit();
+    log_configure(LOG_DEBUG, LOG_LOGFMT);
+    log_write(LOG_WARN, "a/x.c", 1, "m", NULL, 0);
+    assert_string_equal(written(), "ts=2026-01-02T03:04:05.678901234Z caller=x.c:1 level=warn msg=m\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -190,6 +289,11 @@ int main(void)
         cmocka_unit_test(logging_allocates_nothing),
         cmocka_unit_test(flags_parse),
         cmocka_unit_test(a_full_pipe_that_does_not_block_loses_no_line),
+        cmocka_unit_test(values_at_the_edges_are_slogs),
+        cmocka_unit_test(a_value_is_cut_at_4096_bytes_between_runes),
+        cmocka_unit_test(a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib),
+        cmocka_unit_test(a_log_that_cannot_be_written_changes_nothing),
+        cmocka_unit_test(lines_of_thanos_begin_otherwise),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

@@ -116,6 +116,29 @@ static void the_empty_key_and_key_zero_are_keys(void **state)
     map64_deinit(&m64);
 }
 
+static void a_table_doubles_when_it_would_be_more_than_three_quarters_full(void **state)
+{
+    (void)state;
+    struct map m = { 0 };
+    struct map64 m64 = { 0 };
+    for (size_t round = 0; round < 2; round++) { /* the second with what deinit has left */
+        for (size_t i = 0, capacity = 8; i < 100; i++) {
+            capacity *= i == capacity / 4 * 3 ? 2 : 1;
+            map_put(&m, key_of(i), &m);
+            map64_put(&m64, i, &m);
+            assert_true(m.capacity == capacity && m64.capacity == capacity && m.count == i + 1 && m64.count == i + 1);
+        }
+        map_reset(&m);
+        map64_reset(&m64);
+        assert_true(m.count == 0 && m64.count == 0 && !map64_next(&m64, &(size_t){ 0 }));
+        map_put(&m, key_of(0), &m);
+        map64_put(&m64, 0, &m);
+        assert_true(map_remove(&m, key_of(0)) && map64_remove(&m64, 0));
+        map_deinit(&m);
+        map64_deinit(&m64);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -123,6 +146,7 @@ int main(void)
         cmocka_unit_test(iteration_visits_each_entry_once),
         cmocka_unit_test(an_empty_map_answers),
         cmocka_unit_test(the_empty_key_and_key_zero_are_keys),
+        cmocka_unit_test(a_table_doubles_when_it_would_be_more_than_three_quarters_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

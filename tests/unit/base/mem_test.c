@@ -105,6 +105,25 @@ static void an_array_keeps_its_elements_as_it_grows(void **state)
     mem_free(v);
 }
 
+static int by_byte(const void *a, const void *b)
+{
+    return *(const char *)a - *(const char *)b;
+}
+
+static void arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest(void **state)
+{
+    (void)state;
+    char two[] = "ba";
+    mem_sort(NULL, 0, 1, by_byte);
+    mem_sort(two, 2, 1, by_byte);
+    assert_string_equal(two, "ab");
+    void *p = mem_alloc_aligned(4096, 8192);
+    assert_int_equal((uintptr_t)p % 4096, 0);
+    mem_free(p);
+    assert_int_equal(mem_grow(3, 4), 8);
+    assert_true(mem_grow(SIZE_MAX / 2, SIZE_MAX / 2 + 1) == SIZE_MAX - 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -113,6 +132,7 @@ int main(void)
         cmocka_unit_test(what_does_not_fit_ends_the_process),
         cmocka_unit_test(what_fits_is_narrowed),
         cmocka_unit_test(a_stopwatch_never_runs_backwards),
+        cmocka_unit_test(arrays_are_sorted_aligned_and_grown_from_their_smallest_size_to_their_largest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,8 +5,10 @@
 #include <cmocka.h>
 
 #include "base/buf.h"
+#include "base/bytes.h"
 #include "base/metric.h"
 #include "base/num.h"
+#include "base/stopwatch.h"
 
 #include <math.h>
 #include <pthread.h>
@@ -172,6 +174,91 @@ static void summaries_know_their_quantiles(void **state)
     metric_stats_deinit(rows, 1, &stats);
 }
 
+/* In place of the clock of base/, which is not linked then. */
+static int64_t now_s;
+
+struct stopwatch stopwatch_start(void)
+{
+    return (struct stopwatch){ now_s * 1000000000 };
+}
+
+static const double median[] = { 0.5 };
+static const struct metric_desc summaries[] = {
+    METRIC_QUANTILES_VEC(struct stats, latency, "a", "A.", "name", median),
+    { .type = METRIC_SUMMARY, .offset = offsetof(struct stats, failures), .name = "b", .vec_labels = "name" },
+};
+
+static void a_quantile_is_the_middle_of_an_eighth_of_a_power_of_two(void **state)
+{
+    (void)state;
+    static const double cases[][2] = {
+        { 1, 1.0625 },  { 1.124, 1.0625 },        { 1.125, 1.1875 },        { 3.99, 3.875 },         { 0x1.2p-30, 0x1.3p-30 },
+        { 0x1.fp-31, 0x1.1p-30 }, { 0, 0x1.1p-30 }, { -8, 0x1.1p-30 }, { 0x1p21, 0x1.1p21 }, { 0x1p22, 0x1.fp21 },
+    };
+    struct stats stats = { 0 };
+    metric_stats_init(summaries, ARRAY_LEN(summaries), &stats);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct histogram *h = metric_vec_histogram(stats.latency, &STR("x"));
+        histogram_observe(h, cases[i][0]);
+        assert_true(h->bounds == median && h->bounds_count == 1 && h->buckets[0] == 1);
+        assert_true(histogram_quantile(h, 0.5) == cases[i][1]);
+        assert_true(f64_from_bits(h->sum_bits) == cases[i][0]);
+        metric_vec_remove(stats.latency, &STR("x"));
+    }
+    assert_null(metric_vec_histogram(stats.failures, &STR("x"))->sketch);
+    metric_stats_deinit(summaries, ARRAY_LEN(summaries), &stats);
+    metric_stats_deinit(summaries, ARRAY_LEN(summaries), &stats);
+    metric_registry_free(NULL);
+}
+
+static void quantiles_are_of_two_windows_of_five_minutes(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t after_s;
+        double observed, lowest, highest; /* 0: nothing */
+    } steps[] = {
+        { 0, 0x1.1p-30, 0x1.1p-30, 0x1.1p-30 }, { 299, 17, 0x1.1p-30, 17 }, { 1, 34, 0x1.1p-30, 34 }, { 299, 0, 0x1.1p-30, 34 },
+        { 1, 68, 34, 68 },                      { 599, 136, 68, 136 },      { 600, 0, 0, 0 },
+    };
+    struct stats stats = { 0 };
+    now_s = 1000;
+    metric_stats_init(summaries, 1, &stats);
+    struct histogram *h = metric_vec_histogram(stats.latency, &STR("x"));
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        now_s += steps[i].after_s;
+        if (steps[i].observed > 0)
+            histogram_observe(h, steps[i].observed);
+        const double lowest = histogram_quantile(h, i ? 0.4 : 0.5);
+        assert_true(steps[i].lowest > 0 ? lowest == steps[i].lowest : isnan(lowest));
+        assert_true(steps[i].highest == 0 || histogram_quantile(h, 1) == steps[i].highest);
+    }
+    metric_stats_deinit(summaries, 1, &stats);
+}
+
+static void children_are_listed_in_order_whatever_comes_and_goes(void **state)
+{
+    (void)state;
+    static const struct metric_desc rows[] = {
+        METRIC_VEC(GAUGE, struct stats, failures, "g", "G.", "l"),
+        { .type = METRIC_HISTOGRAM, .offset = offsetof(struct stats, sizes), .name = "h", .bounds = bounds, .bounds_count = 2 },
+    };
+    struct stats stats = { .sizes.buckets = { 9 } };
+    struct metric_registry *r = metric_registry_new();
+    struct buf b = { 0 };
+    metric_stats_init(rows, ARRAY_LEN(rows), &stats);
+    metric_registry_add(r, rows, ARRAY_LEN(rows), &stats, NULL, NULL);
+    for (const char *name = "ebhagcfdi"; *name; name++)
+        gauge_set(metric_vec_gauge(stats.failures, &(struct str){ name, 1 }), *name - 'a');
+    for (const char *name = "aiedz"; *name; name++)
+        metric_vec_remove(stats.failures, &(struct str){ name, 1 });
+    metric_registry_walk(r, visit, &b);
+    assert_string_equal(b.p, "g l=b 1\ng l=c 2\ng l=f 5\ng l=g 6\ng l=h 7\nh 0,0,0,\n");
+    buf_deinit(&b);
+    metric_registry_free(r);
+    metric_stats_deinit(rows, ARRAY_LEN(rows), &stats);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +267,9 @@ int main(void)
         cmocka_unit_test(children_stay_where_they_are_until_removed),
         cmocka_unit_test(shared_values_lose_nothing),
         cmocka_unit_test(summaries_know_their_quantiles),
+        cmocka_unit_test(a_quantile_is_the_middle_of_an_eighth_of_a_power_of_two),
+        cmocka_unit_test(quantiles_are_of_two_windows_of_five_minutes),
+        cmocka_unit_test(children_are_listed_in_order_whatever_comes_and_goes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 static double double_of(uint64_t bits)
 {
@@ -302,6 +303,66 @@ static void booleans_are_those_of_strconv(void **state)
         assert_false(num_parse_bool(str_c(bad[i]), &v));
 }
 
+/* Of the texts that read back as v it is one of the shortest, and of those the nearest. */
+static void check_shortest(double v)
+{
+    struct buf b = { 0 };
+    char nearest[40];
+    num_write_f64(&b, v, 'e', -1);
+    assert_true(strtod(b.p, NULL) == v);
+    const int mark = (int)str_find_byte(buf_view(&b), 'e'), decimals = mark > 1 ? mark - 2 : 0;
+    snprintf(nearest, sizeof nearest, "%.*e", decimals, v);
+    if (strtod(nearest, NULL) == v)
+        assert_string_equal(b.p, nearest);
+    snprintf(nearest, sizeof nearest, "%.*e", decimals ? decimals - 1 : 0, v);
+    assert_true(decimals == 0 || strtod(nearest, NULL) != v);
+    buf_deinit(&b);
+}
+
+static void shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short(void **state)
+{
+    (void)state;
+    struct rng rng;
+    rng_seed(&rng, 14);
+    for (uint64_t exponent = 1; exponent < 2047; exponent++)
+        for (uint64_t bits = (exponent << 52) - 1; bits <= (exponent << 52) + 1; bits++)
+            check_shortest(double_of(bits));
+    for (uint64_t bits = 1; bits < 100; bits++)
+        check_shortest(double_of(bits));
+    for (int i = 0; i < 5000; i++)
+        check_shortest(ldexp((double)(rng_u64(&rng) >> 11), (int)rng_below(&rng, 16) - 4));
+}
+
+static void whole_numbers_of_every_length_are_printfs(void **state)
+{
+    (void)state;
+    for (uint64_t power = 1, i = 0; i < 20; i++, power *= 10)
+        for (uint64_t v = power - 1; v <= power + 1; v++) {
+            char got[20], want[24];
+            snprintf(want, sizeof want, "%llu", (unsigned long long)v);
+            assert_true(str_eq(str_of(got, (size_t)(num_put_u64(got, v) - got)), str_c(want)));
+        }
+}
+
+static void capitals_and_the_rarer_bases_are_gos_too(void **state)
+{
+    (void)state;
+    int64_t v;
+    bool flag = true;
+    check_form(1234.5, 'E', 1, "1.2E+03");
+    check_form(1234.5, 'G', 2, "1.2E+03");
+    check_form(1234.5, 'E', -1, "1.2345E+03");
+    check_form(1e100, 'g', -1, "1e+100");
+    check_form(0.5, 'f', -1, "0.5");
+    assert_true(num_parse_i64(STR("zZ"), 36, &v) && v == 35 * 36 + 35);
+    assert_true(num_parse_i64(STR("00"), 0, &v) && v == 0);
+    assert_true(num_parse_i64(str_of("0x", 1), 0, &v) && v == 0);
+    assert_true(num_parse_i64(STR("0B_1_1"), 0, &v) && v == 3);
+    assert_true(num_parse_i64(STR("0x1"), 0, &v) && v == 1);
+    assert_false(num_parse_i64(STR("0o8"), 0, &v) || num_parse_i64(STR("1!"), 36, &v) || num_parse_i64(STR("1a"), 0, &v));
+    assert_false(num_parse_u64(STR("184467440737095516150"), 10, &(uint64_t){ 0 }) || num_parse_bool(STR("2"), &flag));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -317,6 +378,9 @@ int main(void)
         cmocka_unit_test(integers_parse_in_full_range_and_not_beyond),
         cmocka_unit_test(base_zero_reads_go_literals),
         cmocka_unit_test(booleans_are_those_of_strconv),
+        cmocka_unit_test(shortest_is_nearest_beside_powers_of_two_and_where_an_end_of_the_interval_is_short),
+        cmocka_unit_test(whole_numbers_of_every_length_are_printfs),
+        cmocka_unit_test(capitals_and_the_rarer_bases_are_gos_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -78,6 +78,42 @@ static void bytes_fill_exactly(void **state)
     assert_memory_not_equal(out, zero, 20);
 }
 
+static void a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts(void **state)
+{
+    (void)state;
+    const struct rng want = { { 0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F, 0xF88BB8A8724C81EC } };
+    struct rng r;
+    rng_seed(&r, 0);
+    assert_memory_equal(&r, &want, sizeof r);
+    r = (struct rng){ { 1, 2, 3, 4 } };
+    for (int i = 0; i < 9; i++)
+        rng_u64(&r);
+    assert_true(rng_u64(&r) == 2904607092377533576);
+}
+
+static void everything_is_made_of_the_same_numbers(void **state)
+{
+    (void)state;
+    const uint64_t n = (UINT64_C(1) << 63) + 1; /* nearly half of all numbers would make it biased */
+    struct rng r, model;
+    rng_seed(&r, 4);
+    rng_seed(&model, 4);
+    for (int i = 0; i < 100; i++) {
+        unsigned __int128 product;
+        do
+            product = (unsigned __int128)rng_u64(&model) * n;
+        while ((uint64_t)product < n - 2);
+        assert_true(rng_below(&r, n) == product >> 64);
+        assert_true(rng_unit(&r) == (double)(rng_u64(&model) >> 11) / 9007199254740992.0);
+        uint64_t want[3];
+        char got[17];
+        for (size_t k = 0; k < 3; k++)
+            want[k] = rng_u64(&model);
+        rng_bytes(&r, got, sizeof got);
+        assert_memory_equal(got, want, sizeof got);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -86,6 +122,8 @@ int main(void)
         cmocka_unit_test(below_covers_its_range_evenly),
         cmocka_unit_test(unit_is_below_one),
         cmocka_unit_test(bytes_fill_exactly),
+        cmocka_unit_test(a_seed_is_spread_by_splitmix64_and_all_of_the_state_counts),
+        cmocka_unit_test(everything_is_made_of_the_same_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

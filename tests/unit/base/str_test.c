@@ -140,6 +140,34 @@ static void lists_are_searched_from_the_front_and_sorted_without_repeats(void **
     assert_int_equal(str_sort_unique(v, 5, 2), 2);
 }
 
+static void letters_change_case_and_digits_have_their_values_for_every_byte(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 256; i++) {
+        const char c = (char)i;
+        const size_t digit = str_find_byte(STR("0123456789abcdefABCDEF"), c);
+        assert_int_equal(ascii_xdigit_value(c), digit == STR_NPOS ? -1 : digit < 16 ? (int)digit : (int)digit - 6);
+        assert_int_equal(ascii_lower(c), ascii_is_alpha(c) ? c | 0x20 : c);
+        assert_int_equal(ascii_upper(c), ascii_is_alpha(c) ? c & ~0x20 : c);
+    }
+}
+
+static void texts_of_one_byte_and_lists_of_two_are_no_exception(void **state)
+{
+    (void)state;
+    struct str two[] = { STR("b"), STR("a") };
+    const struct str text = STR("abc");
+    str_sort(two, 2);
+    assert_true(str_eq(two[0], STR("a")));
+    assert_int_equal(str_sort_unique(two, 2, 1), 1);
+    assert_int_equal(str_find(STR("a"), STR("a")), 0);
+    assert_int_equal(str_find(STR("a"), STR("b")), STR_NPOS);
+    assert_false(str_ends(STR("a"), STR("b")) || str_eq_nocase(STR("a"), STR("b")) || str_eq_nocase(STR("a"), STR("ab")));
+    assert_ptr_equal(str_from(text, 9).p, text.p + 3);
+    assert_non_null(str_from(nothing, 0).p);
+    assert_true(str_eq(str_trim_set(STR("-a+"), STR("+-")), STR("a")));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -153,6 +181,8 @@ int main(void)
         cmocka_unit_test(ascii_classes_hold_for_every_byte),
         cmocka_unit_test(hash_depends_on_every_byte_and_the_length),
         cmocka_unit_test(lists_are_searched_from_the_front_and_sorted_without_repeats),
+        cmocka_unit_test(letters_change_case_and_digits_have_their_values_for_every_byte),
+        cmocka_unit_test(texts_of_one_byte_and_lists_of_two_are_no_exception),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -79,6 +79,26 @@ static void random_use_agrees_with_counts(void **state)
     symtab_free(t);
 }
 
+static void every_free_number_is_used_before_a_new_one_and_entries_show_the_counts(void **state)
+{
+    (void)state;
+    struct symtab *t = symtab_new();
+    assert_int_equal(symtab_intern(t, STR("a")), 1);
+    assert_int_equal(symtab_intern(t, STR("b")), 2);
+    symtab_retain(t, 0);
+    symtab_retain(t, 1);
+    assert_true(symtab_entries(t)[0].count == 0 && symtab_entries(t)[0].p && symtab_entries(t)[1].count == 2);
+    symtab_release(t, 1);
+    symtab_release(t, 1);
+    symtab_release(t, 2);
+    assert_int_equal(symtab_count(t), 0);
+    assert_int_equal(symtab_intern(t, STR("c")) + symtab_intern(t, STR("d")), 1 + 2);
+    assert_int_equal(symtab_intern(t, STR("e")), 3);
+    assert_int_equal(symtab_find(t, STR("c")) + symtab_find(t, STR("d")), 1 + 2);
+    symtab_free(t);
+    symtab_free(NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -86,6 +106,7 @@ int main(void)
         cmocka_unit_test(the_empty_string_is_zero_and_uncounted),
         cmocka_unit_test(the_last_release_frees_and_numbers_are_reused),
         cmocka_unit_test(random_use_agrees_with_counts),
+        cmocka_unit_test(every_free_number_is_used_before_a_new_one_and_entries_show_the_counts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,6 +4,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/mem.h"
+#include "base/unicode_int.h"
 #include "base/utf8.h"
 
 static void every_rune_round_trips(void **state)
@@ -155,6 +157,70 @@ static void what_is_not_quoted_is_refused(void **state)
     buf_deinit(&b);
 }
 
+static void a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands(void **state)
+{
+    (void)state;
+    static const char *const runes[] = { "é", "☃", "\U0001F600" };
+    for (size_t i = 0; i < ARRAY_LEN(runes); i++)
+        for (size_t n = 1; n < strlen(runes[i]); n++)
+            for (size_t before = 0; before <= 17; before++) {
+                struct buf b = { 0 };
+                size_t size;
+                buf_fill(&b, 'a', before);
+                buf_c(&b, runes[i]);
+                char *cut = mem_dup(b.p, before + n);
+                assert_true(utf8_valid(buf_view(&b)) && utf8_valid(str_of(b.p, before)));
+                b.p[before + n] = 'a';
+                assert_false(utf8_valid(str_of(cut, before + n)) || utf8_valid(buf_view(&b)));
+                assert_true(utf8_decode_last(str_of(cut, before + n), &size) == RUNE_ERROR && size == 1);
+                mem_free(cut);
+                buf_deinit(&b);
+            }
+    assert_false(utf8_valid(STR("\xed\xbf\xbf")));
+}
+
+static void printable_runes_end_where_their_ranges_do(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < unicode_printable_count; i++) {
+        assert_true(rune_is_printable(unicode_printable[i].first) && rune_is_printable(unicode_printable[i].last));
+        assert_false(rune_is_printable(unicode_printable[i].first - 1) || rune_is_printable(unicode_printable[i].last + 1));
+    }
+}
+
+static void white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_good(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    assert_true(str_eq(utf8_trim(STR("\t\u3000é \u00a0x\u2028\r")), STR("é \u00a0x")));
+    assert_true(utf8_trim(STR(" ")).n == 0 && utf8_trim(STR("a ")).n == 1);
+    utf8_append_valid(&b, STR("\uFFFD\xffz"));
+    utf8_append(&b, 0xDFFF);
+    assert_string_equal(b.p, "\uFFFD\uFFFDz\uFFFD");
+    buf_deinit(&b);
+}
+
+static void a_character_has_single_quotes_and_a_long_text_is_cut_as_an_error_is(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    go_quote_rune(&b, STR("'"));
+    go_quote_rune(&b, STR("\""));
+    go_quote_rune(&b, STR(" "));
+    go_quote(&b, STR("\xef\xbf\xbf\U000E0001'"));
+    assert_string_equal(b.p, "'\\'''\"'' '\"\\uffff\\U000e0001'\"");
+    for (size_t n = ERR_TEXT_MAX - 4; n <= ERR_TEXT_MAX; n++) {
+        buf_reset(&b);
+        buf_fill(&b, 'x', n);
+        assert_int_equal(strlen(go_quoted(buf_view(&b)).text), n + 2 < ERR_TEXT_MAX ? n + 2 : ERR_TEXT_MAX - 1);
+    }
+    buf_reset(&b);
+    assert_true(go_unquote(&b, STR("\"\\377\\ud7ff\\ue000\\U0010ffff\""), false) && go_unquote(&b, STR("``"), true));
+    assert_string_equal(b.p, "\xff\uD7FF\uE000\xf4\x8f\xbf\xbf");
+    assert_false(go_unquote(&b, STR("\"\\udfff\""), false) || go_unquote(&b, STR("\"\\108\""), false));
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -168,6 +234,10 @@ int main(void)
         cmocka_unit_test(quoting_is_strconvs),
         cmocka_unit_test(unquoting_reads_every_escape),
         cmocka_unit_test(what_is_not_quoted_is_refused),
+        cmocka_unit_test(a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands),
+        cmocka_unit_test(printable_runes_end_where_their_ranges_do),
+        cmocka_unit_test(white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_good),
+        cmocka_unit_test(a_character_has_single_quotes_and_a_long_text_is_cut_as_an_error_is),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,108 @@
+/* Durations are read and written as by Go's time package, to the nanosecond and to the ends of their range. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/go_duration.h"
+#include "base/mem.h"
+
+#define SECOND INT64_C(1000000000)
+
+static enum go_duration_fault read_exactly(const char *text, bool long_units, int64_t *ns)
+{
+    struct str unit;
+    char *exact = mem_dup(text, strlen(text));
+    enum go_duration_fault fault = go_duration_read(str_of(exact, strlen(text)), long_units, ns, &unit);
+    mem_free(exact);
+    return fault;
+}
+
+static void what_is_written_reads_back(void **state)
+{
+    static const struct {
+        int64_t ns;
+        const char *text;
+    } cases[] = {
+        { 0, "0s" },
+        { 1, "1ns" },
+        { -999, "-999ns" },
+        { 1000, "1µs" },
+        { 999999, "999.999µs" },
+        { 1000000, "1ms" },
+        { SECOND - 1, "999.999999ms" },
+        { SECOND, "1s" },
+        { 60 * SECOND - 1, "59.999999999s" },
+        { 60 * SECOND + 1, "1m0.000000001s" },
+        { 3599 * SECOND, "59m59s" },
+        { 3600 * SECOND, "1h0m0s" },
+        { INT64_MAX, "2562047h47m16.854775807s" },
+        { INT64_MIN, "-2562047h47m16.854775808s" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf b = { 0 };
+        int64_t ns = 7;
+        go_duration_write(&b, cases[i].ns);
+        assert_string_equal(b.p, cases[i].text);
+        assert_int_equal(read_exactly(b.p, false, &ns), GO_DURATION_OK);
+        assert_true(ns == cases[i].ns);
+        buf_deinit(&b);
+    }
+}
+
+static void every_unit_has_its_length_and_fractions_are_cut(void **state)
+{
+    static const struct {
+        const char *text;
+        int64_t ns;
+    } cases[] = {
+        { "-0", 0 },
+        { "+1us", 1000 },
+        { "1\u03BCs", 1000 },
+        { "1.s.5s", 3 * SECOND / 2 },
+        { ".1s", SECOND / 10 },
+        { "1.9ns", 1 },
+        { "1d", 86400 * SECOND },
+        { "1w", 604800 * SECOND },
+        { "0.25000000000000000000000001h", 900 * SECOND },
+        { "0.9223372036854775808s", 922337203 },
+        { "0.9223372036854775809s", 922337203 },
+        { "-9223372036854775808ns", INT64_MIN },
+        { "9223372036s", 9223372036 * SECOND },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        int64_t ns = 7;
+        assert_int_equal(read_exactly(cases[i].text, true, &ns), GO_DURATION_OK);
+        assert_true(ns == cases[i].ns);
+    }
+}
+
+static void faults_are_told_apart(void **state)
+{
+    static const char *const invalid[] = {
+        "", "+", "-", "s", ".s", "1s.", "9223372036854775808ns", "-9223372036854775809x", "99999999999999999999ns",
+        "18446744074s", "-9223372036.9s", "-9223372036854775808ns1ns",
+    };
+    struct str unit;
+    int64_t ns;
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
+        assert_int_equal(read_exactly(invalid[i], true, &ns), GO_DURATION_INVALID);
+    assert_int_equal(read_exactly("1s2", true, &ns), GO_DURATION_NO_UNIT);
+    assert_int_equal(go_duration_read(STR("1h2d3s"), false, &ns, &unit), GO_DURATION_UNKNOWN_UNIT);
+    assert_true(str_eq(unit, STR("d")));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(what_is_written_reads_back),
+        cmocka_unit_test(every_unit_has_its_length_and_fractions_are_cut),
+        cmocka_unit_test(faults_are_told_apart),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
