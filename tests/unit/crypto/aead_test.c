@@ -157,6 +157,29 @@ static int setup(void **state)
     return 0;
 }
 
+static void what_is_sealed_or_opened_is_appended_and_ends_with_a_nul(void **state)
+{
+    (void)state;
+    struct err err;
+    const uint8_t nonce[AEAD_NONCE_BYTES] = { 0 };
+    struct aead *a = aead_new(STR("0123456789abcdef"), &err);
+    struct buf sealed = { 0 }, out = { 0 };
+    buf_fill(&sealed, 'x', 100);
+    buf_fill(&out, 'x', 100);
+    buf_truncate(&sealed, 1);
+    buf_truncate(&out, 1);
+    aead_seal(a, nonce, STR_EMPTY, STR("plain"), &sealed);
+    assert_true(sealed.n == 1 + 5 + AEAD_TAG_BYTES && sealed.p[sealed.n] == 0);
+    assert_true(aead_open(a, nonce, STR_EMPTY, str_from(buf_view(&sealed), 1), &out));
+    assert_string_equal(out.p, "xplain");
+    assert_false(crypto_equal(STR("a"), STR("b")));
+    assert_null(aead_new(STR("short"), &err));
+    assert_string_equal(err.text, "key size must be 16, 24 or 32 bytes, not 5");
+    aead_free(a);
+    buf_deinit(&sealed);
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -167,6 +190,7 @@ int main(void)
         cmocka_unit_test(equality_is_of_content),
         cmocka_unit_test(guarded_secrets_are_copies),
         cmocka_unit_test(random_bytes_differ),
+        cmocka_unit_test(what_is_sealed_or_opened_is_appended_and_ends_with_a_nul),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
 }

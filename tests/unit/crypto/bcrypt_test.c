@@ -77,12 +77,30 @@ static void threads_do_not_disturb_each_other(void **state)
     }
 }
 
+static void a_hash_has_a_cost_of_4_to_31_and_no_wrong_byte(void **state)
+{
+    (void)state;
+    char hash[61];
+    for (int cost = 0; cost < 100; cost++) {
+        memcpy(hash, vectors[0].hash, sizeof hash);
+        hash[4] = (char)('0' + cost / 10);
+        hash[5] = (char)('0' + cost % 10);
+        assert_int_equal(bcrypt_cost(str_c(hash)), cost >= 4 && cost <= 31 ? cost : 0);
+    }
+    for (size_t at = 0; at < 60; at++) {
+        memcpy(hash, vectors[0].hash, sizeof hash);
+        hash[at] = ':';
+        assert_int_equal(bcrypt_cost(str_c(hash)), 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(right_passwords_match_and_others_do_not),
         cmocka_unit_test(what_is_no_bcrypt_hash_never_matches),
         cmocka_unit_test(threads_do_not_disturb_each_other),
+        cmocka_unit_test(a_hash_has_a_cost_of_4_to_31_and_no_wrong_byte),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

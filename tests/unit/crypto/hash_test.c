@@ -94,6 +94,21 @@ static void fnv1a_is_that_of_the_fingerprint(void **state)
     assert_true(fnv1a64_add(fnv1a64_add(FNV1A64_START, STR("foo")), STR("bar")) == 0x85944171f73967e8ull);
 }
 
+static void digests_in_pieces_are_those_of_the_whole(void **state)
+{
+    (void)state;
+    for (int md5 = 0; md5 < 2; md5++) {
+        uint8_t got[SHA256_BYTES] = { 0 }, want[SHA256_BYTES] = { 0 };
+        struct hash_stream *h = md5 ? hash_md5_start() : hash_sha256_start();
+        hash_add(h, STR("a"));
+        hash_add(h, str_of(NULL, 0));
+        hash_add(h, STR("bc"));
+        hash_end(h, got);
+        (md5 ? hash_md5 : hash_sha256)(STR("abc"), want);
+        assert_memory_equal(got, want, sizeof got);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -102,6 +117,7 @@ int main(void)
         cmocka_unit_test(xxh64_is_that_of_the_alert_hash),
         cmocka_unit_test(a_stream_agrees_with_one_shot_however_it_is_cut),
         cmocka_unit_test(fnv1a_is_that_of_the_fingerprint),
+        cmocka_unit_test(digests_in_pieces_are_those_of_the_whole),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -109,11 +109,27 @@ static void other_keys_are_refused(void **state)
     assert_int_equal(out.n, 0);
 }
 
+static void a_key_has_64_kib_at_most(void **state)
+{
+    (void)state;
+    struct buf key = { 0 }, out = { 0 };
+    struct err err;
+    buf_str(&key, buf_view(&pkcs1));
+    buf_fill(&key, '\n', UINT16_MAX - key.n);
+    assert_true(rsa_sign(buf_view(&key), RSA_SHA256, STR_EMPTY, &out, &err));
+    buf_byte(&key, '\n');
+    assert_false(rsa_sign(buf_view(&key), RSA_SHA256, STR_EMPTY, &out, &err));
+    assert_int_equal(err.code, ERR_LIMIT);
+    buf_deinit(&key);
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(signatures_verify_with_the_public_key),
         cmocka_unit_test(other_keys_are_refused),
+        cmocka_unit_test(a_key_has_64_kib_at_most),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }
