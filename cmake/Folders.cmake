@@ -55,6 +55,7 @@ if(lib_sources)
   set(TESTLIB tocsin_testlib)
 endif()
 set(TEST_INCLUDES ${PROJECT_SOURCE_DIR}/tests)
+set(TEST_LIBS_http tocsin_model) # what tests/lib/scenario.c reads durations and labels with
 
 # Unit tests link their own folder and what is below it: a test that needs more is not a unit test. Routing and scraping are tested on
 # configurations as users write them, so those tests link the reader of files too.

@@ -139,12 +139,71 @@ static void a_piece_is_little_work_however_much_it_shrinks(void **state)
     }
 }
 
+struct source {
+    int pulls, ends;
+};
+
+/* 16 KiB at a time; the sixth fails. */
+static bool pull_until_cut(void *arg, struct buf *out, bool *done)
+{
+    struct source *s = arg;
+    (void)done;
+    buf_fill(out, ' ', 16 * 1024);
+    return ++s->pulls < 6;
+}
+
+static void end_source(void *arg)
+{
+    ((struct source *)arg)->ends++;
+}
+
+static void a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source(void **state)
+{
+    (void)state;
+    struct arena a;
+    struct source s = { 0 };
+    struct buf packed = { 0 };
+    bool done = false;
+    arena_init(&a, ARENA_NO_LIMIT);
+    const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip;q=0.001") } };
+    struct http_response res = { .pull = pull_until_cut, .pull_arg = &s, .pull_end = end_source };
+    http_response_compress(&(struct http_request){ .headers = h, .headers_count = 1, .arena = &a }, &res);
+    assert_true(res.pull(res.pull_arg, &packed, &done));
+    assert_int_equal(s.pulls, 4);
+    assert_false(res.pull(res.pull_arg, &packed, &done));
+    res.pull_end(res.pull_arg);
+    assert_int_equal(s.ends, 1);
+    buf_deinit(&packed);
+    arena_deinit(&a);
+}
+
+static void an_answer_varies_by_encoding_before_all_else_even_if_it_is_empty(void **state)
+{
+    (void)state;
+    static const char *const want[] = { "Accept-Encoding", "text/event-stream", "Origin", "Cookie" };
+    const struct http_header h[] = { { STR("Accept-Encoding"), STR("gzip") } };
+    const struct http_request req = { .headers = h, .headers_count = 1 };
+    struct http_response res = { .headers = { { STR("Vary"), STR("Origin") }, { STR("X"), STR("text/event-stream") },
+                                              { STR("Vary"), STR("Cookie") } },
+                                 .headers_count = 3 };
+    http_response_compress(&req, &res);
+    assert_int_equal(res.headers_count, ARRAY_LEN(want));
+    for (size_t i = 0; i < ARRAY_LEN(want); i++)
+        assert_string_equal(res.headers[i].value.p, want[i]);
+    http_response_text(&res, 200, STR("text/plain"), STR("x"));
+    http_response_compress(&req, &res);
+    assert_string_equal(coding_of(&res).p, "gzip");
+    buf_deinit(&res.body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_first_coding_that_is_known_is_taken),
         cmocka_unit_test(what_is_encoded_or_a_stream_is_left_alone),
         cmocka_unit_test(a_piece_is_little_work_however_much_it_shrinks),
+        cmocka_unit_test(a_body_is_pulled_64_kib_at_a_time_and_is_cut_off_with_its_source),
+        cmocka_unit_test(an_answer_varies_by_encoding_before_all_else_even_if_it_is_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -113,6 +113,20 @@ static void host_and_port_are_split_as_gos_split_host_port(void **state)
     buf_deinit(&b);
 }
 
+static void brackets_stand_around_the_whole_host_and_nowhere_else(void **state)
+{
+    (void)state;
+    struct str host, port;
+    const char *why;
+    assert_true(host_port_split(STR("[]:"), &host, &port, &why) && host.n == 0 && port.n == 0);
+    assert_false(host_port_split(STR("[[a]:1"), &host, &port, &why));
+    assert_string_equal(why, "unexpected '[' in address");
+    assert_false(host_port_split(STR("]a:1"), &host, &port, &why));
+    assert_string_equal(why, "unexpected ']' in address");
+    assert_false(host_port_split(STR("[a]:]"), &host, &port, &why));
+    assert_string_equal(why, "unexpected ']' in address");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -120,6 +134,7 @@ int main(void)
         cmocka_unit_test(prefixes_contain_what_shares_their_bits),
         cmocka_unit_test(addresses_know_their_kind),
         cmocka_unit_test(host_and_port_are_split_as_gos_split_host_port),
+        cmocka_unit_test(brackets_stand_around_the_whole_host_and_nowhere_else),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -322,6 +322,123 @@ static void nonsense_in_answer_to_quit_does_not_change_the_result(void **state)
     smtp_dialogue_deinit(&d);
 }
 
+static void lines_and_replies_are_taken_up_to_their_limits(void **state)
+{
+    (void)state;
+    for (size_t over = 0; over < 2; over++) {
+        struct smtp_dialogue d;
+        struct smtp_job j = job();
+        struct buf script = { 0 };
+        buf_c(&script, "220 ");
+        buf_fill(&script, 'x', SMTP_LINE_BYTES_MAX - strlen("220 \r") + over);
+        buf_c(&script, over ? "" : "\n> EHLO me\nEOF");
+        play(&d, &j, false, script.p);
+        buf_truncate(&script, 200);
+        if (over)
+            assert_memory_equal(d.result.err.text, "create SMTP client: response line too long: \"", 45);
+        assert_string_equal(over ? d.result.err.text + 45 + script.n : d.result.err.text,
+                            over ? "\"" : "send EHLO command: EOF");
+        smtp_dialogue_deinit(&d);
+
+        buf_reset(&script);
+        for (size_t i = 1; i < SMTP_REPLY_LINES_MAX + over; i++)
+            buf_c(&script, "220-\n");
+        buf_c(&script, over ? "220\n> QUIT" : "220\n> EHLO me\nEOF");
+        play(&d, &j, false, script.p);
+        assert_string_equal(d.result.err.text,
+                            over ? "create SMTP client: unexpected response: \"220\"" : "send EHLO command: EOF");
+        assert_int_equal(d.out.n, 0);
+        smtp_dialogue_deinit(&d);
+        buf_deinit(&script);
+    }
+}
+
+static void the_first_failure_stands_whatever_follows(void **state)
+{
+    (void)state;
+#define OFFERS(what) "220 hi\n> EHLO me\n250-m\n250 AUTH " what "\n"
+    static const char *const cases[][2] = {
+        { "x20", "create SMTP client: invalid response code: \"x20\"" },
+        { "22x ", "create SMTP client: invalid response code: \"22x \"" },
+        { "220x", "create SMTP client: invalid response: \"220x\"" },
+        { "042\n> QUIT\nEOF\nEOF", "create SMTP client: 042 " },
+        { "000 a\n> QUIT\n221", "create SMTP client: 000 a" },
+        { OFFERS("LOGIN") "> AUTH LOGIN\n334 !\n> *\nEOF", "*email.loginAuth auth: illegal base64 data in challenge" },
+        { OFFERS("LOGIN") "> AUTH LOGIN\n334-VXNl\n334 cm5hbWU6\n> *\n?",
+          "*email.loginAuth auth: illegal base64 data in challenge" },
+        { OFFERS("LOGIN") "> AUTH LOGIN\n334 eA===\n> *\nEOF", "*email.loginAuth auth: unexpected server challenge" },
+        { OFFERS("PLAIN") "> AUTH PLAIN AHUAcA==\n334 VXNlcm5hbWU6\n> *\nEOF",
+          "*smtp.plainAuth auth: unexpected server challenge" },
+        { OFFERS("PLAIN") "> AUTH PLAIN AHUAcA==\n334 UGFzc3dvcmQ6\n> *\nEOF",
+          "*smtp.plainAuth auth: unexpected server challenge" },
+        { OFFERS("X CRAM-MD5") "> QUIT\nEOF", "find auth mechanism: unknown auth mechanism: X\nunreadable" },
+        { "220 hi\n> EHLO me\n250-m\n250-AUTH PLAIN\n250 AUTH Y\n> QUIT\nEOF", "find auth mechanism: unknown auth mechanism: Y" },
+        { "220 hi\n> EHLO me\n250 AUTH PLAIN\n> MAIL FROM:<a@x>\nEOF", "send MAIL command: EOF" }, /* that is its name */
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct smtp_dialogue d;
+        struct smtp_job j = job();
+        j.auth_username = STR("u");
+        j.auth_password = j.auth_secret = STR("p");
+        j.auth_secret_error = STR("unreadable");
+        play(&d, &j, true, cases[i][0]);
+        assert_string_equal(d.result.err.text, cases[i][1]);
+        assert_int_equal(d.state, SMTP_DONE);
+        smtp_dialogue_deinit(&d);
+    }
+}
+
+static void what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_login(void **state)
+{
+    (void)state;
+    struct smtp_dialogue d;
+    struct smtp_job j = job();
+    play(&d, &j, false, "220 hi\n> EHLO me\n250-m\n250 AUTH PLAIN\n> MAIL FROM:<a@x>\nEOF");
+    smtp_dialogue_deinit(&d);
+    j.require_tls = true;
+    j.auth_username = j.auth_password = STR("u");
+    play(&d, &j, false,
+         "220 hi\n> EHLO me\n250-m\n250-8BITMIME\n250-AUTH LOGIN\n250 STARTTLS\n> STARTTLS\n220 go\nTLS\n> EHLO me\n250 m\n"
+         "> MAIL FROM:<a@x>\nEOF");
+    smtp_dialogue_deinit(&d);
+}
+
+static void a_message_gets_the_line_ends_that_it_lacks(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = { { "", ".\r\n" }, { "\na.\r\n\n", "\r\na.\r\n\r\n.\r\n" }, { "a\n", "a\r\n.\r\n" } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct smtp_dialogue d;
+        struct smtp_job j = job();
+        j.message = str_c(cases[i][0]);
+        smtp_dialogue_init(&d, &j);
+        smtp_dialogue_start(&d, false);
+        smtp_dialogue_feed(&d, STR("220\n250\n250\n250\n259\n")); /* a server may lack them, too */
+        buf_reset(&d.out);
+        smtp_dialogue_feed(&d, STR("354\n"));
+        assert_string_equal(d.out.p, cases[i][1]);
+        smtp_dialogue_deinit(&d);
+    }
+}
+
+static void a_connection_that_fails_says_whether_it_was_to_have_tls(void **state)
+{
+    (void)state;
+    for (int implicit = 0; implicit < 2; implicit++) {
+        struct smtp_dialogue d;
+        struct smtp_job j = job();
+        j.implicit_tls = implicit;
+        smtp_dialogue_init(&d, &j);
+        smtp_dialogue_broken(&d, &(struct err){ .code = ERR_IO, .text = "refused" });
+        assert_string_equal(d.result.err.text, implicit ? "establish TLS connection to server: refused"
+                                                        : "establish connection to server: refused");
+        smtp_dialogue_deinit(&d);
+        play(&d, &j, implicit, "EOF");
+        assert_string_equal(d.result.err.text, "create SMTP client: EOF");
+        smtp_dialogue_deinit(&d);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -337,6 +454,11 @@ int main(void)
         cmocka_unit_test(endless_answers_end_the_dialogue),
         cmocka_unit_test(nonsense_in_answer_to_quit_does_not_change_the_result),
         cmocka_unit_test(a_reply_goes_on_until_a_line_with_its_own_code_ends_it),
+        cmocka_unit_test(lines_and_replies_are_taken_up_to_their_limits),
+        cmocka_unit_test(the_first_failure_stands_whatever_follows),
+        cmocka_unit_test(what_was_offered_in_clear_text_is_forgotten_and_no_user_needs_no_login),
+        cmocka_unit_test(a_message_gets_the_line_ends_that_it_lacks),
+        cmocka_unit_test(a_connection_that_fails_says_whether_it_was_to_have_tls),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
