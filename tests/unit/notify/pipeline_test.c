@@ -2040,6 +2040,250 @@ static void a_step_takes_no_more_runs_than_its_budget(void **state)
     end(&w);
 }
 
+/* ---- Events ---- */
+
+/* The types of those that were written, as letters; *last is the last of them. */
+static const char *event_types(const struct event_lines *ev, struct str *last)
+{
+    static char letters[32];
+    enum event_type type;
+    size_t n = 0;
+    for (struct str rest = buf_view(&ev->lines); events_take(&rest, &type, last) && n < sizeof letters - 1;)
+        letters[n++] = event_type_name(type).p[0];
+    letters[n] = 0;
+    return letters;
+}
+
+static void what_mutes_an_alert_is_told_and_a_notification_names_the_muted(void **state)
+{
+    (void)state;
+    struct world w;
+    struct event_lines ev = { 0 };
+    struct matcher source = { .op = MATCH_EQ, .name = STR("alertname"), .value = STR("A") }, target = source;
+    struct str last;
+    char muted[96];
+    target.value = STR("B");
+    begin_with(&w, 1, (struct notify_options){ .events = &ev });
+    inhibitor_free(w.inhibitor);
+    w.inhibitor = inhibitor_new(&(struct inhibit_rule){ STR("n"), { &source, 1 }, { &target, 1 }, NULL, 0 }, 1, w.alerts);
+    struct alert_slot *v[] = { put(&w, "B", HOUR_MS), put(&w, "A", HOUR_MS), put(&w, "C", HOUR_MS) };
+    inhibitor_put(w.inhibitor, v[1]);
+    silence_all(&w, "B"); /* inhibition comes first */
+    for (size_t i = 0; i < 17; i++)
+        silence_all(&w, "C");
+    struct notify_flush *f = flush_with(&w, v, 3, NULL, NULL);
+    answer(&w, 0, SEND_DONE, "");
+    assert_string_equal(event_types(&ev, &last), "issssssssssssssssn"); /* sixteen silences at most */
+    (void)snprintf(muted, sizeof muted, "\"mutedAlerts\":[{\"hash\":\"%llu\"},{\"hash\":\"%llu\"}]",
+                   (unsigned long long)v[0]->value->nflog_hash, (unsigned long long)v[2]->value->nflog_hash);
+    assert_true(str_contains(last, str_c(muted)));
+    assert_true(str_contains(last, STR("\"repeatInterval\":\"3600s\",\"reason\":\"NOTIFY_REASON_FIRST_NOTIFICATION\",\"flushId\":\"1767225600500\"")));
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_inhibition), 1);
+    size_t n;
+    const struct notify_alert *seen = notify_flush_alerts(f, &n);
+    assert_true(n == 3 && seen[0].muted && !seen[1].muted && seen[2].muted);
+    buf_deinit(&ev.lines);
+    end(&w);
+}
+
+/* ---- What the engine keeps ---- */
+
+static void count_call(void *context)
+{
+    ++*(int *)context;
+}
+
+static void receivers_go_with_their_last_reference(void **state)
+{
+    (void)state;
+    int freed = 0;
+    struct notify_receivers r = { .refs = 1, .context = &freed, .free = count_call };
+    notify_receivers_release(notify_receivers_retain(&r));
+    notify_receivers_release(NULL);
+    assert_int_equal(freed, 0);
+    notify_receivers_release(&r);
+    assert_int_equal(freed, 1);
+    notifier_free(NULL);
+}
+
+static void any_window_of_a_route_may_hold_the_tick(void **state)
+{
+    (void)state;
+    const struct interval_range all_days = { 1, 31 };
+    const struct time_interval items[] = { { .days_of_month = { NULL, 0, true } }, { .days_of_month = { &all_days, 1, true } } };
+    for (size_t holds = 0; holds < 2; holds++) {
+        struct world w;
+        char name[] = "first";
+        const struct notify_window windows[] = { { str_c(name), items, 1 + holds }, { STR("second"), items, 1 + holds } };
+        size_t n;
+        bool ran;
+        begin(&w, 1);
+        const struct notify_flush_spec spec = { .receivers = &w.receivers, .timeout_ms = 1, .tick = wall(&w), .inhibitor = w.inhibitor,
+                                                .active = windows, .active_count = 2, .mute = windows, .mute_count = 2 };
+        struct notify_alert *alert = MEM_NEW(struct notify_alert);
+        alert_slot_retain(alert->slot = put(&w, "A", HOUR_MS));
+        const struct notify_flush *f = notifier_flush(w.nt, w.now, &spec, alert, 1);
+        step(&w);
+        name[0] = 'x'; /* the flush has copies */
+        const struct str *names = notify_flush_muted_by(f, &n, &ran);
+        assert_true(n == 2 && str_eq(names[0], STR("first")) && str_eq(names[1], STR("second")));
+        assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_mute_time), holds);
+        end(&w);
+    }
+}
+
+static void flushes_under_one_key_end_in_any_order(void **state)
+{
+    (void)state;
+    static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
+    for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
+        struct world w;
+        struct notify_flush *f[3];
+        f[0] = begin_as(&w, 1);
+        for (size_t k = 1; k < 3; k++)
+            f[k] = flush(&w, put(&w, "A", HOUR_MS));
+        for (size_t k = 0; k < 2; k++)
+            notifier_abandon(w.nt, f[orders[i][k] - '0'], &w.out);
+        log_for_a_peer(&w); /* which the one that is left must hear of */
+        assert_int_equal(outcome(&w), 1);
+        assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
+        end(&w);
+    }
+}
+
+static void an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_another(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t told_ms;
+        bool of_it, released;
+    } cases[] = { { 39999, true, false }, { 40000, true, true }, { 40000, false, false } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct buf record = { 0 };
+        begin(&w, 1);
+        struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
+        const uint64_t hash = v[0]->value->nflog_hash;
+        const uint64_t ended[] = { hash + 1, hash + 2, hash - 1, hash + 3, cases[i].of_it ? hash : hash + 4, hash - 2, hash + 5 };
+        const struct wire_time alive = wall(&w);
+        advance(&w, 60000);
+        alert_store_restored(w.alerts, alive, wall(&w));
+        const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .resolved = ended, .resolved_count = ARRAY_LEN(ended) };
+        nflog_log(w.log, wire_time_add_ms(alive, cases[i].told_ms), &told, HOUR_MS, &record);
+        flush_with(&w, v, 2, NULL, NULL);
+        assert_int_equal(alert_store_held_count(w.alerts), !cases[i].released);
+        assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
+        buf_deinit(&record);
+        end(&w);
+    }
+}
+
+static void effects_take_their_texts_with_them_at_a_reset(void **state)
+{
+    (void)state;
+    struct notify_out out;
+    memset(&out, 0xFF, sizeof out);
+    notify_out_init(&out);
+    notify_out_add(&out, NOTIFY_RECORD)->bytes = arena_str(&out.arena, STR("x"));
+    notify_out_reset(&out);
+    assert_true(out.n == 0 && out.arena.used_bytes == 0 && notify_out_add(&out, NOTIFY_HEAR)->bytes.n == 0);
+    notify_out_deinit(&out);
+    notify_out_deinit(&out);
+}
+
+static void a_question_is_asked_anew_when_a_peer_has_said_a_part(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    mark(&w);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+    flush_with(&w, v, 2, NULL, NULL);
+    advance(&w, 7550);
+    log_for_a_peer(&w);
+    hear(&w, from("a", CLAIM_YES, 1));
+    advance(&w, 50);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @7550 due 2; @7600 attempt 1");
+    end(&w);
+}
+
+static void a_loan_and_an_offer_end_with_the_entry(void **state)
+{
+    (void)state;
+    struct world w;
+    struct claim_message m = from("c", CLAIM_ASK, 8);
+    begin_as(&w, 0);
+    answer(&w, 0, SEND_RETRY, "down");
+    advance(&w, 750);
+    answer(&w, 1, SEND_DONE, "");
+    mark(&w);
+    m.seen = wall(&w);
+    hear(&w, m);
+    EXPECT(&w, "");
+    m.kind = CLAIM_DUE;
+    hear(&w, m);
+    advance(&w, 1);
+    log_for_a_peer(&w);
+    m = from("b", CLAIM_DUE, 9);
+    m.seen = wall(&w);
+    hear(&w, m);
+    EXPECT(&w, "@0 yes 8 to c; @1 yes 9 to b");
+    end(&w);
+}
+
+static void a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    flush(&w, put(&w, "A", HOUR_MS));
+    notifier_paused(w.nt, w.now);
+    assert_int_equal(until_deadline(&w), 14500);
+    result(&w, (struct notify_result){ .verdict = SEND_DONE, .seconds = 5 });
+    flush(&w, put(&w, "B", HOUR_MS));
+    assert_int_equal(until_deadline(&w), 14500);
+    sender_begins(&w);
+    advance(&w, 14500);
+    notifier_paused(w.nt, w.now); /* what is overdue stays so */
+    assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
+    end(&w);
+}
+
+static void a_lender_that_was_silent_is_waited_for_again_when_the_members_change(void **state)
+{
+    (void)state;
+    for (size_t members = 2; members <= 3; members++) {
+        struct world w;
+        begin_as(&w, 1);
+        advance(&w, 15000);
+        sender_begins(&w);
+        advance(&w, 1000);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, members, 1 }, true);
+        answer(&w, 0, SEND_RETRY, "down");
+        assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
+        end(&w);
+    }
+}
+
+static void a_step_without_budget_does_nothing(void **state)
+{
+    (void)state;
+    struct world w;
+    size_t n = 9;
+    bool ran = true;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", HOUR_MS);
+    const struct notify_flush *f = start_flush(&w, &s, 1, NULL, NULL);
+    assert_int_equal(notifier_deadline(w.nt).ms, 0);
+    notifier_step(w.nt, w.now, wall(&w), 0, &w.out);
+    notify_flush_muted_by(f, &n, &ran);
+    assert_true(w.out.n == 0 && n == 0 && !ran);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2119,6 +2363,17 @@ int main(void)
         cmocka_unit_test(an_abandoned_attempt_that_fails_is_not_made_again),
         cmocka_unit_test(every_series_is_there_from_the_start_and_those_with_names_begin_anew_at_a_reload),
         cmocka_unit_test(a_step_takes_no_more_runs_than_its_budget),
+        cmocka_unit_test(what_mutes_an_alert_is_told_and_a_notification_names_the_muted),
+        cmocka_unit_test(receivers_go_with_their_last_reference),
+        cmocka_unit_test(any_window_of_a_route_may_hold_the_tick),
+        cmocka_unit_test(flushes_under_one_key_end_in_any_order),
+        cmocka_unit_test(an_alert_stays_held_if_a_peer_told_its_end_before_that_came_or_of_another),
+        cmocka_unit_test(effects_take_their_texts_with_them_at_a_reset),
+        cmocka_unit_test(a_question_is_asked_anew_when_a_peer_has_said_a_part),
+        cmocka_unit_test(a_loan_and_an_offer_end_with_the_entry),
+        cmocka_unit_test(a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes),
+        cmocka_unit_test(a_lender_that_was_silent_is_waited_for_again_when_the_members_change),
+        cmocka_unit_test(a_step_without_budget_does_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -227,6 +227,100 @@ static void a_loop_may_ask_for_the_firing_alerts_in_each_round(void **state)
     drive_end(&d);
 }
 
+static void alertname_leads_from_wherever_it_stands(void **state)
+{
+    static const char *const cases[][2] = {
+        { "{}", "|[]|[]|" },
+        { "{\"b\":\"2\",\"a\":null}", "a=, b=2|[a b]|[ 2]|a;b2;" },
+        { "{\"B\":\"2\",\"A\":\"1\",\"alertname\":\"n\"}", "alertname=n, A=1, B=2|[alertname A B]|[n 1 2]|alertnamen;A1;B2;" },
+        { "{\"c\":\"3\",\"b\":\"0\",\"alertname\":\"n\",\"b\":\"2\",\"A\":\"1\"}",
+          "alertname=n, A=1, b=2, c=3|[alertname A b c]|[n 1 2 3]|alertnamen;A1;b2;c3;" },
+    };
+    struct drive d;
+    struct render_data data;
+    struct err err = { 0 };
+    (void)state;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_true(render_data_from_json(&d.arena, arena_printf(&d.arena, "{\"routeLabels\":%s}", cases[i][0]), &data, &err));
+        check_text(&d, &data,
+                   "{{ $l := .RouteLabels }}{{ $l }}|{{ $l.Names }}|{{ $l.SortedPairs.Values }}|"
+                   "{{ range $l.SortedPairs }}{{ .Name }}{{ .Value }};{{ end }}", cases[i][1]);
+    }
+    check_text(&d, &data, "{{ toJson (.RouteLabels.Remove (stringSlice \"b\")).SortedPairs }}",
+               "[{\"Name\":\"alertname\",\"Value\":\"n\"},{\"Name\":\"A\",\"Value\":\"1\"},{\"Name\":\"c\",\"Value\":\"3\"}]");
+    drive_end(&d);
+}
+
+static void data_is_written_as_it_was_read_and_later_members_win(void **state)
+{
+#define EVERY_MEMBER                                                                                                         \
+    "{\"receiver\":\"r\",\"status\":\"s\",\"alerts\":[{\"status\":\"t\",\"labels\":{\"a\":\"1\"},\"annotations\":{\"b\":\"2\"}," \
+    "\"startsAt\":\"2020-01-02T03:04:05+01:00\",\"endsAt\":\"2021-01-02T03:04:05-02:00\",\"generatorURL\":\"g\","            \
+    "\"fingerprint\":\"f\"}],\"notification_reason\":\"n\",\"groupLabels\":{\"c\":\"3\"},\"commonLabels\":{\"d\":\"4\"},"    \
+    "\"commonAnnotations\":{\"e\":\"5\"},\"routeLabels\":{\"f\":\"6\"},\"externalURL\":\"e\"}"
+    static const char *const cases[][3] = {
+        { EVERY_MEMBER, "{{ toJson . }}", EVERY_MEMBER },
+        { "{\"alerts\":[{}],\"alerts\":null,\"groupLabels\":{\"a\":\"1\"},\"groupLabels\":null}",
+          "{{ toJson .Alerts }} {{ len .Alerts }} {{ toJson .GroupLabels }}", "null 0 null" },
+        { "{\"alerts\":[{\"endsAt\":null}]}", "{{ range .Alerts }}{{ .StartsAt.IsZero }} {{ .EndsAt.IsZero }}{{ end }}", "true true" },
+        { "{}", "{{ .Receiver }}{{ .Status }}{{ .NotificationReason }}", "" },
+    };
+    struct drive d;
+    struct render_data data;
+    struct err err = { 0 };
+    (void)state;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_true(render_data_from_json(&d.arena, str_c(cases[i][0]), &data, &err));
+        check_text(&d, &data, cases[i][1], cases[i][2]);
+    }
+    render_data_sample(&d.arena, (struct wire_time){ 1000, 0 }, &data);
+    check_text(&d, &data, "{{ range .Alerts }}{{ .StartsAt.UnixMilli }}-{{ .EndsAt.Unix }} {{ end }}", "700000-1000 400000-1000 ");
+    drive_end(&d);
+}
+
+static void a_file_has_ten_thousand_labels_in_a_set_at_most(void **state)
+{
+    struct arena a;
+    struct render_data data;
+    struct buf json = { 0 };
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    buf_c(&json, "{\"alerts\":[{},{},{},{},{},{},{},{},{\"status\":\"ninth\"}],\"groupLabels\":{");
+    for (int i = 0; i < 10000; i++)
+        buf_printf(&json, "%s\"%05d\":\"\"", i ? "," : "", i);
+    buf_c(&json, "}}");
+    assert_true(render_data_from_json(&a, buf_view(&json), &data, &err));
+    assert_true(data.group_labels.n == 10000 && str_eq(data.group_labels.v[9999].name, STR("09999")));
+    assert_true(data.alerts_count == 9 && data.alerts[0]->status.n == 0 && data.alerts[8]->status.n == 5);
+    buf_truncate(&json, json.n - 2);
+    buf_c(&json, ",\"a\":\"\"}}");
+    assert_false(render_data_from_json(&a, buf_view(&json), &data, &err));
+    assert_non_null(strstr(err.text, "more than 10000 labels"));
+    buf_deinit(&json);
+    arena_deinit(&a);
+}
+
+static void a_group_without_alerts_or_labels_has_empty_sets_and_no_nil(void **state)
+{
+    struct drive d;
+    struct render_data data;
+    (void)state;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    const struct notification none = { .receiver = STR("$\0^") };
+    render_data_from(&d.arena, &none, 5, &data);
+    check_text(&d, &data, "{{ toJson . }}",
+               "{\"receiver\":\"\\\\$\\u0000\\\\^\",\"status\":\"resolved\",\"alerts\":[],\"notification_reason\":\"\","
+               "\"groupLabels\":{},\"commonLabels\":{},\"commonAnnotations\":{},\"routeLabels\":{},\"externalURL\":\"\"}");
+    struct labels ls = render_route_labels(d.renderer, &d.arena, &none, NULL, NULL, NULL);
+    assert_true(ls.v && ls.n == 0);
+    d.n->route_labels = (struct labels){ &(struct label){ STR("l"), STR("{{ len .Alerts }}") }, 1 };
+    assert_str(labels_get(render_route_labels(d.renderer, &d.arena, d.n, NULL, NULL, NULL), STR("l")), "2");
+    drive_end(&d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -241,6 +335,10 @@ int main(void)
         cmocka_unit_test(route_labels_are_rendered_once),
         cmocka_unit_test(the_sample_is_complete),
         cmocka_unit_test(a_loop_may_ask_for_the_firing_alerts_in_each_round),
+        cmocka_unit_test(alertname_leads_from_wherever_it_stands),
+        cmocka_unit_test(data_is_written_as_it_was_read_and_later_members_win),
+        cmocka_unit_test(a_file_has_ten_thousand_labels_in_a_set_at_most),
+        cmocka_unit_test(a_group_without_alerts_or_labels_has_empty_sets_and_no_nil),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -250,6 +250,56 @@ static void what_fires_behind_a_storm_of_resolved_alerts_is_told(void **state)
     drive_end(&d);
 }
 
+static void route_labels_are_not_rendered_twice(void **state)
+{
+    struct drive d;
+    struct send_render r;
+    (void)state;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    d.at.route_labels = (struct labels){ &(struct label){ STR("l"), STR("{{ 1 }}") }, 1 };
+    send_render_init(&r, &d.at, 0);
+    assert_str(send_text(&r, STR("{{ .RouteLabels.l }} {{ routeLabels \"l\" }}")), "{{ 1 }} {{ 1 }}");
+    assert_str(send_text(&r, STR("a")), "a");
+    assert_int_equal(r.bytes_left, SEND_TEXT_BYTES_MAX - 16);
+    drive_end(&d);
+}
+
+static void what_a_service_says_is_cut_in_errors(void **state)
+{
+    struct drive d;
+    struct buf text = { 0 };
+    (void)state;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    buf_fill(&text, 'x', 500);
+    assert_int_equal(send_unreadable_json(&d.why, buf_view(&text), &(struct err){ .text = "why" }), SEND_RETRY);
+    assert_int_equal(strlen(d.why.err.text), strlen("could not unmarshal JSON response \"\": why") + 400);
+    for (size_t n = 254; n <= 255; n++) {
+        err_set(&d.why.err, ERR_IO, "why");
+        send_keep_channel(&d.at, str_sub(buf_view(&text), 0, n));
+        assert_int_equal(send_name_channel(&d.at, &d.why, SEND_FAIL), SEND_FAIL);
+        assert_int_equal(str_ends(err_text(&d.why.err), STR("x\": why")), n == 254);
+    }
+    buf_deinit(&text);
+    drive_end(&d);
+}
+
+static void a_token_that_is_put_again_is_the_newest(void **state)
+{
+    struct send_cache *c = send_cache_new();
+    char text[16];
+    (void)state;
+    for (int i = 0; i < SEND_CACHE_MAX; i++)
+        send_cache_put(c, key_of(text, i), STR("v"), at_s(0));
+    send_cache_put(c, STR("k0"), STR("w"), at_s(0));
+    send_cache_put(c, STR("new"), STR("x"), at_s(0));
+    assert_str(send_cache_get(c, STR("k0"), at_s(0), 0), "w");
+    assert_str(send_cache_get(c, STR("k1"), at_s(0), 0), "");
+    assert_str(send_cache_get(c, STR("new"), at_s(0), 0), "x");
+    send_cache_free(c);
+    send_cache_drop(NULL, STR("a"));
+    send_cache_free(NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -264,6 +314,9 @@ int main(void)
         cmocka_unit_test(a_text_that_a_group_makes_too_large_tells_of_its_first_alerts),
         cmocka_unit_test(the_log_says_what_was_cut),
         cmocka_unit_test(what_fires_behind_a_storm_of_resolved_alerts_is_told),
+        cmocka_unit_test(route_labels_are_not_rendered_twice),
+        cmocka_unit_test(what_a_service_says_is_cut_in_errors),
+        cmocka_unit_test(a_token_that_is_put_again_is_the_newest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -214,6 +214,28 @@ static void a_part_that_fails_leaves_the_other(void **state)
     }
 }
 
+static struct str boundary_of(struct drive *d, struct smtp_job job)
+{
+    assert_true(job.render(job.render_arg, &job, &d->why.err));
+    return str_sub(str_from(job.message, str_find(job.message, STR("boundary="))), 0, 69);
+}
+
+static void messages_of_another_time_or_group_have_another_boundary(void **state)
+{
+    struct drive d;
+    struct smtp_job job;
+    (void)state;
+    begin_mail(&d, &job, "to: t@x\nhtml: h\n");
+    struct str first = boundary_of(&d, job);
+    assert_true(str_eq(boundary_of(&d, job), first));
+    d.at.now.ns++;
+    assert_false(str_eq(boundary_of(&d, job), first));
+    d.at.now.ns--;
+    d.n->group_key = STR("other");
+    assert_false(str_eq(boundary_of(&d, job), first));
+    drive_end(&d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -226,6 +248,7 @@ int main(void)
         cmocka_unit_test(the_dialogue_decides_about_another_attempt),
         cmocka_unit_test(no_line_of_a_header_is_longer_than_servers_take),
         cmocka_unit_test(a_part_that_fails_leaves_the_other),
+        cmocka_unit_test(messages_of_another_time_or_group_have_another_boundary),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
