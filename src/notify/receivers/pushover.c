@@ -112,8 +112,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     struct send_render r;
     struct str user = c->user_key, token = c->token;
     send_render_init(&r, at, 0);
-    if (!send_secret(at, &user, c->user_key_file, false, "read user_key_file error", why) ||
-        !send_secret(at, &token, c->token_file, false, "read token_file error", why))
+    if (!send_secret(at, &user, c->user_key_file, false, "read user_key_file", why) ||
+        !send_secret(at, &token, c->token_file, false, "read token_file", why))
         return SEND_FAIL;
     user = send_text(&r, user);
     struct str url = build_url(&r, c, user, send_text(&r, token));

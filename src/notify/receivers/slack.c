@@ -311,7 +311,7 @@ static enum send_verdict judge_json(struct send_attempt *at, const struct send_r
                                            { "ts", .text = &ts },
                                            { "channel", .text = &channel, .how = MEMBERS_LENIENT },
                                            { 0 } };
-    if (!members_parse(at->arena, res->body, members, 0, &err))
+    if (!members_parse(at->arena, res->body, members, MEMBERS_ANY_CASE, &err))
         return send_unreadable_json(why, res->body, &err);
     if (!done)
         return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s", STR_ARG(error));

@@ -134,7 +134,7 @@ static enum send_verdict send_message(struct send_attempt *at, const struct wech
     struct buf b = { 0 };
     struct str body = build_body(at, c, &m->render);
     if (m->render.failed)
-        return send_template_failed(why, &m->render, "");
+        return send_template_failed(why, &m->render, "templating error: ");
     http_form_add(&b, "message/send?access_token", token);
     send_post_json(at, next, send_url_join(at->arena, c->api_url, arena_str_take(at->arena, &b)), body);
     next->secret_url = true;
