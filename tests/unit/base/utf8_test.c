@@ -5,7 +5,6 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "base/unicode_int.h"
 #include "base/utf8.h"
 
 static void every_rune_round_trips(void **state)
@@ -179,13 +178,13 @@ static void a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands
     assert_false(utf8_valid(STR("\xed\xbf\xbf")));
 }
 
-static void printable_runes_end_where_their_ranges_do(void **state)
+static void as_many_runes_are_printable_as_unicode_15_has(void **state)
 {
     (void)state;
-    for (size_t i = 0; i < unicode_printable_count; i++) {
-        assert_true(rune_is_printable(unicode_printable[i].first) && rune_is_printable(unicode_printable[i].last));
-        assert_false(rune_is_printable(unicode_printable[i].first - 1) || rune_is_printable(unicode_printable[i].last + 1));
-    }
+    size_t count = 0;
+    for (rune r = 0; r <= 0x10FFFF; r++)
+        count += rune_is_printable(r);
+    assert_int_equal(count, 149014 - 16); /* graphic characters, without the spaces beyond ASCII */
 }
 
 static void white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_good(void **state)
@@ -235,7 +234,7 @@ int main(void)
         cmocka_unit_test(unquoting_reads_every_escape),
         cmocka_unit_test(what_is_not_quoted_is_refused),
         cmocka_unit_test(a_rune_that_is_cut_or_has_a_wrong_byte_is_invalid_wherever_it_stands),
-        cmocka_unit_test(printable_runes_end_where_their_ranges_do),
+        cmocka_unit_test(as_many_runes_are_printable_as_unicode_15_has),
         cmocka_unit_test(white_space_of_any_width_is_trimmed_and_the_replacement_itself_is_good),
         cmocka_unit_test(a_character_has_single_quotes_and_a_long_text_is_cut_as_an_error_is),
     };

@@ -2284,6 +2284,210 @@ static void a_step_without_budget_does_nothing(void **state)
     end(&w);
 }
 
+/* Firing alerts of the names 0 to n - 1; mem_free() them. */
+static struct alert_slot **put_many(struct world *w, size_t n)
+{
+    struct alert_slot **v = mem_alloc_array(n, sizeof(struct alert_slot *));
+    for (size_t i = 0; i < n; i++) {
+        char name[24];
+        (void)snprintf(name, sizeof name, "%zu", i);
+        v[i] = put(w, name, HOUR_MS);
+    }
+    return v;
+}
+
+static void a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ(void **state)
+{
+    (void)state;
+    static const uint64_t masks[] = { UINT64_MAX, 0xFF, 0xFF00000000000000, 0x8000000000010100, 0xFF00FF };
+    static const size_t sizes[] = { 2, 3, 32, 33, 300 };
+    for (size_t k = 0; k < ARRAY_LEN(masks) * ARRAY_LEN(sizes); k++) {
+        struct world w;
+        struct rng rng;
+        const size_t n = sizes[k % ARRAY_LEN(sizes)];
+        rng_seed(&rng, k);
+        begin(&w, 1);
+        struct alert_slot **v = put_many(&w, n);
+        for (size_t i = 0; i < n; i++)
+            ((struct alert *)(uintptr_t)v[i]->value)->nflog_hash = rng_u64(&rng) & masks[k / ARRAY_LEN(sizes)];
+        flush_with(&w, v, n, NULL, NULL);
+        advance(&w, 0);
+        answer(&w, 0, SEND_DONE, "");
+        for (size_t i = 0; i < n; i += 1 + n / 32)
+            flush(&w, v[i]);
+        flush_with(&w, v + n / 2, n - n / 2, NULL, NULL);
+        advance(&w, 0);
+        assert_int_equal(w.attempts_count, 1);
+        mem_free(v);
+        end(&w);
+    }
+}
+
+static void a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands(void **state)
+{
+    (void)state;
+    enum { UNSETTLED, WAITING, BACKING_OFF, IN_FLIGHT, OVER, PLACES };
+    for (int place = 0; place < PLACES; place++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 2, place == WAITING, place != UNSETTLED);
+        struct alert_slot *s = put(&w, "A", HOUR_MS);
+        struct notify_flush *f = flush(&w, s);
+        if (place == BACKING_OFF || place == OVER)
+            answer(&w, 0, place == OVER ? SEND_DONE : SEND_RETRY, "down");
+        notifier_abandon(w.nt, f, &w.out);
+        if (place == IN_FLIGHT) {
+            assert_null(notify_flush_owner(f));
+            answer(&w, 0, SEND_DONE, "");
+        }
+        drop_attempts(&w);
+        assert_true(s->refs == 0 && atomic_load(&w.receivers.refs) == 1 && !notifier_done(w.nt));
+        assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
+        assert_int_equal(failed(&w, "serverError"), place == BACKING_OFF);
+        end(&w);
+    }
+}
+
+static void a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf entries = { 0 };
+    begin(&w, 2);
+    struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+    answer(&w, 0, SEND_DONE, "");
+    notify_flush_free(w.nt, f);
+    assert_true(gauge_get(&notifier_stats(w.nt)->in_flight) == 0 && notifier_deadline(w.nt).ms == MONO_NEVER.ms);
+    notifier_free(w.nt);
+    w.nt = NULL;
+    struct nflog *peer = nflog_new(HOUR_MS);
+    nflog_log(peer, wall(&w), &(struct nflog_entry){ .group_key = STR("g"), .receiver = { STR("r"), STR("webhook"), 0 } },
+              HOUR_MS, &entries);
+    nflog_replica(w.log).merge(w.log, wall(&w), buf_view(&entries), 1, NULL, NULL);
+    nflog_free(peer);
+    buf_deinit(&entries);
+    end(&w);
+}
+
+/* Of 40 alerts: one for the run, one and a quarter of them to decide, all to ask for silences, all to look again, a
+ * quarter to build. */
+static void a_run_is_charged_by_the_alerts_that_it_looks_at(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t after_ms;
+        bool held;
+        size_t cost;
+    } cases[] = { { 999, false, 1 + 11 }, { 1000, false, 1 + 11 + 40 }, { 999, true, 1 + 11 + 40 + 10 } };
+    for (size_t k = 0; k < 2 * ARRAY_LEN(cases); k++) {
+        struct world w;
+        begin(&w, 2);
+        struct alert_slot **v = put_many(&w, 40);
+        flush_with(&w, v, 40, NULL, NULL);
+        answer(&w, 0, SEND_RETRY, "down");
+        answer(&w, 1, SEND_RETRY, "down");
+        w.now = mono_add(w.now, cases[k / 2].after_ms);
+        notifier_hold(w.nt, w.now, cases[k / 2].held);
+        notifier_hold(w.nt, w.now, false);
+        notifier_step(w.nt, w.now, wall(&w), cases[k / 2].cost + k % 2, &w.out);
+        take_effects(&w);
+        assert_int_equal(w.attempts_count, 3 + k % 2);
+        mem_free(v);
+        end(&w);
+    }
+}
+
+static void a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again(void **state)
+{
+    (void)state;
+    struct world w;
+    const struct claim_message yes = from("a", CLAIM_YES, 1);
+    begin(&w, 1);
+    peers(&w, 3, 1, true);
+    mark(&w);
+    struct alert_slot **v = put_many(&w, 8193);
+    flush_with(&w, v, 8193, NULL, NULL);
+    advance(&w, 7500);
+    notifier_hear_claim(w.nt, w.now, &yes, &w.out);
+    step(&w);
+    w.now = mono_add(w.now, 1500);
+    advance(&w, 0);
+    reply(&w, "a", CLAIM_YES, 0);
+    EXPECT(&w, "@7500 due 1; @9000 due 2; attempt 1");
+    assert_int_equal(w.attempts[0].n->alerts_count, 8193);
+    mem_free(v);
+    end(&w);
+}
+
+static void who_may_try_when_its_back_off_ends_says_so_until_it_is_held_or_overtaken(void **state)
+{
+    (void)state;
+    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2", "@0 due 3", "@0 due 3" };
+    for (size_t i = 0; i < ARRAY_LEN(then); i++) {
+        struct world w;
+        struct claim_message question = from("c", CLAIM_DUE, 7);
+        begin(&w, 1);
+        peers(&w, 3, 1, true);
+        struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", HOUR_MS) };
+        flush_with(&w, v, 2, NULL, NULL);
+        advance(&w, 15000);
+        const int64_t wait_ms = next_back_off(&w, 500);
+        answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, wait_ms - 250);
+        reply(&w, "a", CLAIM_YES, 0);
+        mark(&w);
+        notifier_hold(w.nt, w.now, i == 1);
+        notifier_hold(w.nt, w.now, false);
+        if (i == 2)
+            log_for_a_peer(&w);
+        question.seen = wall(&w);
+        advance(&w, 0);
+        hear(&w, question);
+        advance(&w, i == 0 ? 250 : 0);
+        EXPECT(&w, then[i]);
+        end(&w);
+    }
+}
+
+static void an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf record = { 0 };
+    begin(&w, 2);
+    struct alert_slot *v[] = { put(&w, "A", HOUR_MS), put(&w, "B", 0) };
+    const struct nflog_entry e = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 } };
+    nflog_log(w.log, wire_time_add_ms(wall(&w), 60000), &e, HOUR_MS, &record);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_true(w.attempts[0].n->alerts_count == 2 && w.attempts[1].n->alerts_count == 1); /* which wants no resolved ones */
+    answer(&w, 0, SEND_RETRY, "down");
+    advance(&w, 750);
+    assert_ptr_equal(w.attempts[2].n, w.attempts[0].n);
+    buf_deinit(&record);
+    end(&w);
+}
+
+static void a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096(void **state)
+{
+    (void)state;
+    struct world w;
+    char name[16];
+    begin(&w, 1);
+    for (size_t n = 1; n <= 4097; n++) {
+        (void)snprintf(name, sizeof name, "r%zu", n);
+        w.receiver.name = str_c(name);
+        answers_in(&w, 0.5);
+        drop_attempts(&w);
+        if (n < 4096)
+            continue;
+        notifier_configure(w.nt, &w.receivers);
+        struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+        assert_int_equal(until_deadline(&w), n == 4096 ? 7500 : 14500);
+        notify_flush_free(w.nt, f);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2374,6 +2578,14 @@ int main(void)
         cmocka_unit_test(a_pause_hastens_no_attempt_and_says_nothing_of_how_long_the_receiver_takes),
         cmocka_unit_test(a_lender_that_was_silent_is_waited_for_again_when_the_members_change),
         cmocka_unit_test(a_step_without_budget_does_nothing),
+        cmocka_unit_test(a_part_of_what_was_said_is_no_news_in_whichever_bytes_the_hashes_differ),
+        cmocka_unit_test(a_flush_that_is_abandoned_leaves_nothing_behind_wherever_it_stands),
+        cmocka_unit_test(a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier),
+        cmocka_unit_test(a_run_is_charged_by_the_alerts_that_it_looks_at),
+        cmocka_unit_test(a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again),
+        cmocka_unit_test(who_may_try_when_its_back_off_ends_says_so_until_it_is_held_or_overtaken),
+        cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
+        cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
