@@ -220,6 +220,42 @@ static void a_tree_is_removed_down_to_64_folders_and_a_failure_is_told(void **st
     }
 }
 
+static bool (*real_read)(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err);
+
+static bool read_once(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n, size_t *got, struct err *err)
+{
+    return at == 0 ? real_read(fs, f, at, p, n, got, err) : err_set(err, ERR_IO, "bad sector");
+}
+
+static bool no_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
+{
+    (void)fs, (void)path, (void)out;
+    return err_set(err, ERR_IO, "no list");
+}
+
+static void what_cannot_be_read_or_listed_is_told_and_changes_nothing(void **state)
+{
+    struct memfs *m = memfs_new();
+    struct fs *fs = memfs_fs(m);
+    struct buf b = { 0 };
+    struct err err;
+    (void)state;
+    memfs_put(m, STR("d/f"), STR("abc"));
+    real_read = fs->read;
+    fs->read = read_once;
+    fs->list = no_list;
+    assert_false(fs_read_file(fs, STR("d/f"), 9, &b, &err));
+    assert_string_equal(err.text, "bad sector");
+    assert_string_equal(b.p, "");
+    assert_false(fs_remove_tree(fs, STR("d"), &err));
+    assert_string_equal(err.text, "no list");
+    memfs_set_faults(m, &(struct memfs_faults){ .fail_sync_at = 1 });
+    assert_false(fs_replace_file(fs, STR("d/f"), STR("new"), &err));
+    assert_true(holds(m, "d/f", STR("abc")) && !fs_exists(fs, STR("d/f.tmp")));
+    buf_deinit(&b);
+    memfs_free(m);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -234,6 +270,7 @@ int main(void)
         cmocka_unit_test(a_file_that_tells_no_size_is_read_to_its_end_within_the_limit),
         cmocka_unit_test(what_an_interrupted_write_left_is_no_hindrance),
         cmocka_unit_test(a_tree_is_removed_down_to_64_folders_and_a_failure_is_told),
+        cmocka_unit_test(what_cannot_be_read_or_listed_is_told_and_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

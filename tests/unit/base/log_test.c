@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -268,6 +269,29 @@ static void a_log_that_cannot_be_written_changes_nothing(void **state)
     assert_true(log_level_parse(STR("error"), &level) && level == LOG_ERROR);
 }
 
+/* In place of libc's. What becomes of the next writes: a digit takes so many bytes, 'i' is a signal. */
+static const char *mishaps = "";
+
+ssize_t write(int fd, const void *p, size_t n)
+{
+    const char mishap = fd == pipe_fds[1] && *mishaps ? *mishaps++ : 0;
+    errno = mishap == 'i' ? EINTR : errno;
+    return mishap == 'i' ? -1 : syscall(SYS_write, fd, p, mishap ? (size_t)(mishap - '0') : n);
+}
+
+static void a_write_goes_on_where_it_was_cut_unless_nothing_is_taken(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = { { "i1i9", "time=2026-01-02T03:04:05.678Z level=WARN source=x.c:1 msg=m\n" },
+                                            { "40", "time" } };
+    log_configure(LOG_DEBUG, LOG_LOGFMT);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        mishaps = cases[i][0];
+        log_write(LOG_WARN, "x.c", 1, "m", NULL, 0);
+        assert_string_equal(written(), cases[i][1]);
+    }
+}
+
 /* The last: there is no way back. */
 static void lines_of_thanos_begin_otherwise(void **state)
 {
@@ -293,6 +317,7 @@ int main(void)
         cmocka_unit_test(a_value_is_cut_at_4096_bytes_between_runes),
         cmocka_unit_test(a_field_is_taken_while_the_line_and_a_priority_stay_below_16_kib),
         cmocka_unit_test(a_log_that_cannot_be_written_changes_nothing),
+        cmocka_unit_test(a_write_goes_on_where_it_was_cut_unless_nothing_is_taken),
         cmocka_unit_test(lines_of_thanos_begin_otherwise),
     };
     return cmocka_run_group_tests(tests, setup, NULL);
