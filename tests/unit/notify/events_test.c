@@ -64,6 +64,9 @@ static void nothing_is_written_for_nobody(void **state)
 {
     (void)state;
     events_shutdown(NULL, now);
+    events_alert_created(NULL, now, NULL, now);
+    events_alert_grouped(NULL, now, NULL, NULL, now);
+    events_alert_resolved(NULL, now, NULL, NULL, now);
     events_silence(NULL, now, NULL, false);
     events_startup(NULL, now, STR_EMPTY, STR_EMPTY);
     events_notification(NULL, now, NULL);

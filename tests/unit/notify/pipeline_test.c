@@ -2488,6 +2488,23 @@ static void a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than
     end(&w);
 }
 
+static void what_is_over_is_not_woken_and_what_waits_behind_it_is(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    peers(&w, 1, 0, false);
+    flush(&w, put(&w, "A", HOUR_MS));
+    w.timeout_ms = 1;
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 1);
+    peers(&w, 1, 0, true);
+    step(&w);
+    assert_int_equal(outcome(&w), 0);
+    assert_int_equal(outcome(&w), 1);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2586,6 +2603,7 @@ int main(void)
         cmocka_unit_test(who_may_try_when_its_back_off_ends_says_so_until_it_is_held_or_overtaken),
         cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
         cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
+        cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -321,6 +321,23 @@ static void a_group_without_alerts_or_labels_has_empty_sets_and_no_nil(void **st
     drive_end(&d);
 }
 
+static void a_file_has_a_hundred_thousand_alerts_at_most(void **state)
+{
+    struct arena a;
+    struct render_data data;
+    struct buf json = { 0 };
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i <= 100000; i++)
+        buf_c(&json, i ? ",null" : "{\"alerts\":[null");
+    buf_c(&json, "]}");
+    assert_false(render_data_from_json(&a, buf_view(&json), &data, &err));
+    assert_string_equal(err.text, "alerts[100000]: more than 100000 alerts");
+    buf_deinit(&json);
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -339,6 +356,7 @@ int main(void)
         cmocka_unit_test(data_is_written_as_it_was_read_and_later_members_win),
         cmocka_unit_test(a_file_has_ten_thousand_labels_in_a_set_at_most),
         cmocka_unit_test(a_group_without_alerts_or_labels_has_empty_sets_and_no_nil),
+        cmocka_unit_test(a_file_has_a_hundred_thousand_alerts_at_most),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
