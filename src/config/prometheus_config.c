@@ -190,13 +190,12 @@ static bool read_scrape_file(struct jobs *j, struct str path, struct err *err)
     struct config_file *file = ARENA_NEW(b->arena, struct config_file);
     struct scrape_file *f = ARENA_NEW(b->arena, struct scrape_file);
     struct buf text = { 0 };
-    bool ok = fs_read_file(j->with->fs, path, CONFIG_BYTES_MAX, &text, err) && yaml_parse(&file->doc, buf_view(&text), err);
-    if (ok) {
-        file->next = *j->with->files;
-        *j->with->files = file;
-        ok = bind_document(b, &scrape_file_bind, file->doc.root, f, err) &&
-             add_file_jobs(j, arena_str(b->arena, path), f, err);
-    }
+    file->next = *j->with->files;
+    *j->with->files = file;
+    bool ok = fs_read_file(j->with->fs, path, CONFIG_BYTES_MAX, &text, err) &&
+              yaml_parse(&file->doc, buf_view(&text), err) &&
+              bind_document(b, &scrape_file_bind, file->doc.root, f, err) &&
+              add_file_jobs(j, arena_str(b->arena, path), f, err);
     buf_deinit(&text);
     if (!ok && err->line) { /* it is no line of the main file */
         notice_add(b->notices, NOTICE_PLACE, 0, NULL, 0, "%.*s: line %u: %.*s%s%s", STR_ARG(path), err->line, STR_ARG(b->field),

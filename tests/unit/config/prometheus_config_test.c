@@ -99,6 +99,8 @@ static void files_of_jobs_join_the_others(void **state)
     assert_null(load_from(memfs_fs(m), text, &err));
     assert_string_equal(err.text, "\"/etc/prom/jobs/3.yml\": found multiple scrape configs with job name \"a\", first found in "
                                   "main config file");
+    memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("[x\n")); /* what was read of it is freed */
+    assert_null(load_from(memfs_fs(m), text, &err));
     memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("- x\n"));
     assert_null(load_from(memfs_fs(m), text, &err));
     memfs_free(m);
