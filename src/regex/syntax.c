@@ -476,7 +476,7 @@ static bool apply_repeat(struct checker *c, size_t from, bool counted, int min, 
         l->top_weight *= times > 0 ? times : 1;
         if ((min >= 2 || max >= 2) && l->top_weight > REPEAT_MAX)
             return fail_from(c, "invalid repeat count", from);
-        if (times == 0)
+        if (max == 0)
             l->top_weight = 1;
     }
     c->optional += counted && max > min ? l->top_weight : c->text.p[from] == '?';

@@ -39,6 +39,7 @@ static void errors_are_in_gos_words(void **state)
         { "*", "missing argument to repetition operator: `*`" },
         { "a{1001}", "invalid repeat count: `{1001}`" },
         { "(a{1000}){2}", "invalid repeat count: `{2}`" },
+        { "((a{501}){0,}){2}", "invalid repeat count: `{2}`" },
         { "(?=a)", "invalid or unsupported Perl syntax: `(?=`" },
         { "(?<n!>a)", "invalid named capture: `(?<n!>`" },
         { "\\C", "invalid escape sequence: `\\C`" },
