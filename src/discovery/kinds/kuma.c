@@ -1,4 +1,5 @@
 /* kuma_sd: the data planes that Kuma's control plane assigns to be monitored. */
+#include "base/stopwatch.h"
 #include "discovery/kinds/rows.h"
 #include "discovery/refresh.h"
 #include "model/duration.h"
@@ -90,10 +91,14 @@ static bool take(struct refresh *r, struct err *err)
 static enum refresh_next refresh(struct refresh *r, struct err *err)
 {
     struct discovery_stats *stats = r->m->world->stats;
+    struct stopwatch *watch = r->memory;
     if (r->round == 0) {
+        r->memory = watch = ARENA_NEW(r->arena, struct stopwatch);
+        *watch = stopwatch_start();
         ask(r);
         return REFRESH_ASK;
     }
+    histogram_observe(&stats->kuma_fetch_duration, stopwatch_seconds(*watch));
     if (r->answers[0]->answer.status == 304) {
         refresh_put_same(r, STR("kuma"));
         counter_add_shared(&stats->kuma_fetch_skipped, 1);

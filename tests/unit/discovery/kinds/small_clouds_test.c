@@ -51,6 +51,7 @@ static void kuma_is_asked_for_news_since_its_last_answer(void **state)
     struct ask *a = hand_take(&h, "monitoringassignments");
     assert_true(str_starts(a->body, STR("{\"version_info\":\"7\",\"node\":{\"id\":\"me\"}")) && str_ends(a->body, STR(",\"response_nonce\":\"n\"}")));
     hand_answer(&h, a, 304, NULL, NULL, STR_EMPTY);
+    assert_int_equal(h.world.stats->kuma_fetch_duration.buckets[0], 2); /* a summary has no other */
     assert_string_equal(hand_targets(&h), "{__address__=\"a:1\", __meta_kuma_dataplane=\"p\", __meta_kuma_mesh=\"m\", instance=\"p\"}\n");
     hand_end(&h);
 }
