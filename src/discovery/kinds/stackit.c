@@ -54,8 +54,8 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
     if (!account)
         return err_wrap(err, "setting up authentication: service account key");
     const json_t *credentials = json_object_get(account, "credentials");
-    char id[33];
-    snprintf(id, sizeof id, "%016llx%016llx", (unsigned long long)rng_u64(&r->m->rng), (unsigned long long)rng_u64(&r->m->rng));
+    unsigned long long high = rng_u64(&r->m->rng), low = rng_u64(&r->m->rng);
+    struct str id = arena_printf(r->arena, "%016llx%016llx", high, low);
     const struct http_oauth2_config jwt = {
         .grant_type = STR(HTTP_OAUTH2_GRANT_JWT), .signature_algorithm = STR("RS512"), .iss = js_str(credentials, "iss"),
         .client_id = js_str(credentials, "sub"), .audience = js_str(credentials, "aud"),
@@ -63,7 +63,7 @@ static bool request_token(struct refresh *r, struct token_request *q, struct err
     };
     q->url = url.n ? url : STR("https://service-account.api.stackit.cloud/token");
     key = key.n ? key : js_str(credentials, "privateKey");
-    return oauth_jwt_form(r->arena, &jwt, key, r->m->wall, str_c(id), &q->form, err) ||
+    return oauth_jwt_form(r->arena, &jwt, key, r->m->wall, id, &q->form, err) ||
            err_wrap(err, "setting up authentication");
 }
 
