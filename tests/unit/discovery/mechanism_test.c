@@ -1,0 +1,639 @@
+/* Every mechanism as a conversation: a step is an event, and says what the mechanism asks and what became of its groups.
+ * Bodies are written in YAML and sent as JSON or XML; {repeat: N, of: X} is a list of N, with "$" in texts counting from 1.
+ * In labels "~" stands for "__meta_KIND_". */
+#include "lib/scenario.h"
+
+#include "discovery/discovery_config_int.h"
+#include "discovery/dns_message.h"
+#include "discovery/js.h"
+#include "discovery/mechanism.h"
+#include "http/ip.h"
+#include "lib/memfs.h"
+#include "model/duration.h"
+#include "yaml/doc.h"
+
+#include <stdlib.h>
+
+#define LIST_MAX   256 /* of whatever a claim has several of */
+#define START_MS   1000
+#define DNS_HEADER 12
+
+struct reply {
+    struct str to; /* a part of the request */
+    int status; /* 0: none came, the body says why */
+    struct str header; /* "Name:value" */
+    struct str body;
+};
+struct open_ask {
+    struct str text;
+    struct ask *ask;
+};
+struct run { /* a mechanism and its edge */
+    struct mechanism *m;
+    bool quiet, has_heard;
+    mono_ms now, wake;
+    struct open_ask open[LIST_MAX];
+    size_t open_count;
+    struct str groups[LIST_MAX]; /* as they were said last */
+    size_t groups_count;
+};
+
+static struct {
+    struct memfs *files;
+    bool (*stat)(struct fs *fs, struct str path, struct fs_stat *st, struct err *err); /* theirs, which knows no time */
+    struct metric_registry *metrics;
+    struct mechanism_world world;
+    const char *environ[LIST_MAX];
+    struct yaml_doc doc;
+    struct discovery_walk found;
+    struct run run;
+    struct reply replies[LIST_MAX]; /* since the start */
+    size_t replies_count;
+} w;
+
+static struct str kept(struct buf *b)
+{
+    return arena_str_take(scenario_arena(), b);
+}
+
+/* The step's i-th word, else its lines. */
+static struct str given(size_t i)
+{
+    return scenario_word(i).n ? scenario_word(i) : scenario_more();
+}
+
+/* ---- Bodies ---- */
+
+static json_t *to_json(const struct yaml_node *n, int64_t number)
+{
+    const struct yaml_node *times = yaml_get(n, STR("repeat"));
+    json_t *all = n->kind == YAML_SEQUENCE || times ? json_array() : n->kind == YAML_MAPPING ? json_object() : NULL;
+    for (int64_t i = 1; times && i <= times->i; i++)
+        json_array_append_new(all, to_json(yaml_get(n, STR("of")), i));
+    for (size_t i = 0; !times && i < n->n; i++)
+        if (n->kind == YAML_SEQUENCE)
+            json_array_append_new(all, to_json(n->items[i], number));
+        else
+            json_object_set_new(all, n->pairs[i].key->text.p, to_json(n->pairs[i].value, number));
+    if (all)
+        return all;
+    if (n->kind == YAML_BOOL && n->text.n > strlen("yes"))
+        return json_boolean(n->b);
+    if (n->kind == YAML_INT || n->kind == YAML_FLOAT)
+        return n->kind == YAML_INT ? json_integer(n->i) : json_real(n->f);
+    if (str_ends(n->text, STR("$")))
+        return json_sprintf("%.*s%d", (int)n->text.n - 1, n->text.p, (int)number);
+    return n->kind == YAML_NULL ? json_null() : json_string(n->text.p);
+}
+
+static json_t *read_value(struct str text)
+{
+    struct yaml_doc doc;
+    struct err err = { 0 };
+    if (!yaml_parse(&doc, text, &err))
+        fail_msg("%.*s: %s", STR_ARG(text), err.text);
+    json_t *value = doc.root ? to_json(doc.root, 0) : json_object();
+    yaml_doc_deinit(&doc);
+    return value;
+}
+
+/* A list is its element several times. */
+static void write_xml(struct buf *b, const char *name, json_t *value)
+{
+    const char *key;
+    json_t *inner;
+    for (size_t i = 0; i < json_array_size(value); i++)
+        write_xml(b, name, json_array_get(value, i));
+    if (json_is_array(value))
+        return;
+    buf_printf(b, "<%s>%.*s", name, STR_ARG(js_scalar(scenario_arena(), value)));
+    json_object_foreach(value, key, inner) write_xml(b, key, inner);
+    buf_printf(b, "</%.*s>", (int)strcspn(name, " "), name);
+}
+
+static void write_xml_rpc(struct buf *b, json_t *value)
+{
+    const char *key, *type = json_is_array(value) ? "array" : json_is_object(value) ? "struct" : "string";
+    json_t *inner;
+    buf_printf(b, "<value><%s>%.*s", type, STR_ARG(js_scalar(scenario_arena(), value)));
+    buf_c(b, json_array_size(value) ? "<data>" : "");
+    for (size_t i = 0; i < json_array_size(value); i++)
+        write_xml_rpc(b, json_array_get(value, i));
+    buf_c(b, json_array_size(value) ? "</data>" : "");
+    json_object_foreach(value, key, inner)
+    {
+        buf_printf(b, "<member><name>%s</name>", key);
+        write_xml_rpc(b, inner);
+        buf_c(b, "</member>");
+    }
+    buf_printf(b, "</%s></value>", type);
+}
+
+/* Takes the reference. */
+static struct str encoded(json_t *value)
+{
+    struct buf b = { 0 };
+    char *text = json_dumps(value, JSON_ENCODE_ANY);
+    if (scenario_has("xml")) {
+        write_xml(&b, "answer", value);
+    } else if (scenario_has("rpc")) {
+        buf_c(&b, "<methodResponse><params><param>");
+        write_xml_rpc(&b, value);
+        buf_c(&b, "</param></params></methodResponse>");
+    } else {
+        buf_c(&b, text);
+    }
+    free(text);
+    json_decref(value);
+    return kept(&b);
+}
+
+/* Of Kubernetes: "namespace/name@version {the rest}". */
+static json_t *read_object(struct str text)
+{
+    struct str version, name;
+    assert_true(str_split(&text, ' ', &version) && str_split(&version, '@', &name));
+    size_t slash = str_find_byte(name, '/');
+    json_t *object = read_value(text);
+    json_t *meta = json_pack("{s:{s:s%,s:s%,s:s%}}", "metadata", "namespace", name.p, slash == STR_NPOS ? 0 : slash,
+                             "name", name.p + (slash + 1), name.n - (slash + 1), "resourceVersion",
+                             version.n ? version.p : "1", version.n ? version.n : 1);
+    json_object_update_recursive(object, meta);
+    json_decref(meta);
+    return object;
+}
+
+/* ---- What is said ---- */
+
+static void write_client(struct buf *b, const struct http_client_config *c)
+{
+    const struct http_tls_config *tls = &c->tls_config;
+    const struct http_authorization *token = c->authorization ? c->authorization : &(struct http_authorization){ 0 };
+    const struct http_basic_auth *basic = c->basic_auth ? c->basic_auth : &(struct http_basic_auth){ 0 };
+    const struct label texts[] = {
+        { STR("type"), token->type },         { STR("token"), token->credentials },
+        { STR("user"), basic->username },     { STR("token_file"), token->credentials_file },
+        { STR("password"), basic->password }, { STR("ca"), tls->ca },
+        { STR("ca_file"), tls->ca_file },     { STR("cert"), tls->cert },
+        { STR("cert_file"), tls->cert_file }, { STR("key"), tls->key },
+        { STR("key_file"), tls->key_file },   { STR("server_name"), tls->server_name },
+        { STR("proxy"), c->proxy.proxy_url },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        if (texts[i].value.n)
+            buf_printf(b, ", %s=%.*s", texts[i].name.p, STR_ARG(texts[i].value));
+    buf_c(b, tls->insecure_skip_verify ? ", trusting anybody" : "");
+    buf_c(b, c->proxy.proxy_from_environment ? ", by the environment's proxy" : "");
+    buf_c(b, c->follow_redirects ? "" : ", without redirects");
+}
+
+static void write_question(struct buf *b, struct str message)
+{
+    size_t at = DNS_HEADER;
+    buf_byte(b, ' ');
+    for (; message.p[at]; at += (size_t)message.p[at] + 1)
+        buf_printf(b, "%.*s.", message.p[at], message.p + at + 1);
+    buf_printf(b, " type %d%s, id %d", message.p[at + 2], message.p[DNS_HEADER - 1] ? " with EDNS" : "",
+               (uint8_t)message.p[0] << 8 | (uint8_t)message.p[1]);
+}
+
+static struct str show_span(int64_t ms)
+{
+    struct buf b = { 0 };
+    duration_write(&b, ms);
+    return kept(&b);
+}
+
+static struct str show_ask(const struct ask *a)
+{
+    static const char *const kinds[] = { [ASK_UDP] = "UDP", [ASK_TCP] = "TCP", [ASK_FOLDER] = "watch" };
+    struct buf b = { 0 };
+    buf_printf(&b, "%s %.*s", a->kind == ASK_HTTP ? a->method.p : kinds[a->kind], STR_ARG(a->url));
+    if (a->kind == ASK_UDP || a->kind == ASK_TCP)
+        write_question(&b, a->body);
+    if (a->unix_socket.n)
+        buf_printf(&b, " at %.*s", STR_ARG(a->unix_socket));
+    if (a->timeout_ms)
+        buf_printf(&b, " within %s", show_span(a->timeout_ms).p);
+    write_client(&b, a->http);
+    for (size_t i = 0; i < a->headers_count; i++)
+        buf_printf(&b, "\n  %.*s: %.*s", STR_ARG(a->headers[i].name), STR_ARG(a->headers[i].value));
+    if (a->kind == ASK_HTTP && a->body.n)
+        buf_printf(&b, "\n  %.*s", STR_ARG(a->body));
+    return kept(&b);
+}
+
+static struct str show_labels(struct labels ls)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < ls.n; i++) {
+        struct str name = ls.v[i].name, rest = str_from(name, strlen("__meta_"));
+        size_t end = str_starts(name, STR("__meta_")) ? str_find_byte(rest, '_') : STR_NPOS;
+        buf_printf(&b, "%s%s%.*s=%.*s", i ? ", " : "", end == STR_NPOS ? "" : "~",
+                   STR_ARG(end == STR_NPOS ? name : str_from(rest, end + 1)), STR_ARG(ls.v[i].value));
+    }
+    return kept(&b);
+}
+
+static struct str show_group(const struct target_group *g)
+{
+    struct buf b = { 0 };
+    struct str *targets = arena_alloc_array(scenario_arena(), g->targets_count, sizeof *targets);
+    buf_printf(&b, "%.*s {%s}", STR_ARG(g->source), show_labels(g->labels).p);
+    for (size_t i = 0; i < g->targets_count; i++)
+        targets[i] = show_labels(g->targets[i]);
+    str_sort(targets, g->targets_count);
+    for (size_t i = 0; i < g->targets_count; i++)
+        buf_printf(&b, "\n- %s", targets[i].p);
+    return kept(&b);
+}
+
+static void say_groups(struct run *r)
+{
+    struct str now[LIST_MAX];
+    size_t n = 0, news = 0;
+    const struct target_group *g;
+    for (size_t i = 0; (g = map_next(&r->m->groups, &i)) != NULL;)
+        now[n++] = show_group(g);
+    str_sort(now, n);
+    for (size_t i = 0; i < r->groups_count; i++) {
+        struct str source = str_sub(r->groups[i], 0, str_find(r->groups[i], STR(" {")));
+        if (!map_get(&r->m->groups, source) && ++news)
+            scenario_say("%.*s is gone", STR_ARG(source));
+    }
+    for (size_t i = 0; i < n; i++)
+        if (!str_among(r->groups, r->groups_count, now[i]) && ++news)
+            scenario_say("%s", now[i].p);
+    assert_int_equal(r->m->changed, news > 0);
+    memcpy(r->groups, now, n * sizeof *now);
+    r->groups_count = n;
+}
+
+/* ---- The edge ---- */
+
+static int by_text(const void *a, const void *b)
+{
+    return str_cmp(((const struct open_ask *)a)->text, ((const struct open_ask *)b)->text);
+}
+
+static void close_ask(struct run *r, const struct ask *a)
+{
+    size_t i = 0;
+    while (i < r->open_count && r->open[i].ask != a)
+        i++;
+    assert_true(i < r->open_count);
+    memmove(&r->open[i], &r->open[i + 1], (--r->open_count - i) * sizeof *r->open);
+}
+
+static void perform(struct run *r)
+{
+    struct mechanism *m = r->m;
+    for (struct ask *a; (a = m->dropped) != NULL; ask_free(a)) {
+        m->dropped = a->next;
+        close_ask(r, a);
+        if (!r->quiet)
+            scenario_say("drops %.*s", STR_ARG(a->url));
+    }
+    size_t before = r->open_count;
+    for (; m->asks; m->asks = m->asks->next)
+        r->open[r->open_count++] = (struct open_ask){ show_ask(m->asks), m->asks };
+    qsort(r->open + before, r->open_count - before, sizeof *r->open, by_text);
+    bool heard = m->received;
+    r->has_heard |= heard;
+    m->received = false;
+    if (r->quiet)
+        return;
+    for (size_t i = before; i < r->open_count; i++)
+        scenario_say("%s", r->open[i].text.p);
+    say_groups(r);
+    if (heard)
+        scenario_say(m->partial ? "has heard a part" : "has heard");
+    if (m->wake.ms != r->wake.ms)
+        scenario_say("wakes %s%s", m->wake.ms == MONO_NEVER.ms ? "no more" : "in ",
+                     m->wake.ms == MONO_NEVER.ms ? "" : show_span(m->wake.ms - r->now.ms).p);
+    r->wake = m->wake;
+    m->changed = false;
+}
+
+static struct mechanism *enter(struct run *r)
+{
+    r->m->now = r->now;
+    r->m->wall = wire_time_from_ms(1700000000000 + r->now.ms - START_MS);
+    return r->m;
+}
+
+static void launch(struct run *r, bool quiet)
+{
+    *r = (struct run){ .quiet = quiet, .now = { START_MS }, .wake = MONO_NEVER };
+    r->m = mechanism_new(w.found.kind, w.found.config, &w.world, STR("job"));
+    r->m->type->start(enter(r));
+    perform(r);
+}
+
+/* What is under way has to be dropped. */
+static void stop(struct run *r)
+{
+    if (r->m) {
+        mechanism_stop(r->m);
+        for (const struct ask *a = r->m->dropped; a; a = a->next)
+            close_ask(r, a);
+        assert_int_equal(r->open_count, 0);
+    }
+    mechanism_free(r->m);
+    *r = (struct run){ 0 };
+}
+
+static struct ask *find_ask(const struct run *r, struct str part)
+{
+    for (size_t i = 0; i < r->open_count; i++)
+        if (str_contains(r->open[i].text, part))
+            return r->open[i].ask;
+    return NULL;
+}
+
+static struct ask *asked(struct str part)
+{
+    struct ask *a = find_ask(&w.run, part);
+    if (!a)
+        fail_msg("nothing was asked with \"%.*s\" in it", STR_ARG(part));
+    return a;
+}
+
+static void deliver(struct run *r, struct ask *a, struct reply reply)
+{
+    struct http_header *headers = arena_alloc_array(&a->arena, 2, sizeof *headers);
+    size_t colon = str_find_byte(reply.header, ':');
+    headers[0] = (struct http_header){ str_sub(reply.header, 0, colon), str_from(reply.header, colon + 1) };
+    headers[1] = (struct http_header){ STR("Content-Type"), STR("application/json") };
+    a->answer =
+        (struct answer){ .arrived = reply.status, .status = reply.status, .headers = headers, .headers_count = 2 };
+    if (!reply.status)
+        err_set(&a->answer.err, ERR_IO, "%.*s", STR_ARG(reply.body));
+    else if (!a->streamed)
+        buf_str(&a->answer.body, reply.body);
+    else if (reply.body.n && !r->m->type->piece(enter(r), a, reply.body) && !r->quiet)
+        scenario_say("wants no more");
+    close_ask(r, a);
+    r->m->type->answer(enter(r), a);
+    perform(r);
+}
+
+/* ---- Configurations ---- */
+
+static bool configure(struct str kind, struct str text, struct err *err)
+{
+    struct arena *a = scenario_arena();
+    struct discovery_configs *c = ARENA_NEW(a, struct discovery_configs);
+    stop(&w.run);
+    yaml_doc_deinit(&w.doc);
+    if (!yaml_parse(&w.doc, arena_printf(a, "%s_sd_configs: [%s]", kind.p, text.p), err) ||
+        !bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind, w.doc.root, c, err))
+        return false;
+    discovery_configs_resolve(c, STR("/etc"), a);
+    w.found = (struct discovery_walk){ 0 };
+    return discovery_configs_next(c, &w.found);
+}
+
+static const char *verdict(struct str kind, struct str text)
+{
+    struct err err = { 0 };
+    return configure(kind, text, &err) ? "fine" : arena_cstr(scenario_arena(), str_c(err.text));
+}
+
+/* check KIND CONFIGURATION */
+static void check(void)
+{
+    scenario_say("%s", verdict(scenario_word(1), given(2)));
+}
+
+/* needs KIND CONFIGURATION: it as it is, with each of its values empty in turn, and with an http block that is wrong */
+static void needs(void)
+{
+    json_t *all = read_value(given(2)), *value;
+    const char *key;
+    check();
+    json_object_foreach(all, key, value)
+    {
+        json_t *less = json_copy(all);
+        json_object_set_new(less, key, json_null());
+        scenario_say("no %s: %s", key, verdict(scenario_word(1), encoded(less)));
+    }
+    json_object_update_new(all, read_value(STR("{bearer_token: a, bearer_token_file: b}")));
+    const char *of_http = verdict(scenario_word(1), encoded(all));
+    scenario_say("two tokens: %s", strstr(of_http, "not found in type") ? "there is no http block" : of_http);
+}
+
+/* ---- Events ---- */
+
+/* start KIND CONFIGURATION [--quiet]: in the place of the one before */
+static void start(void)
+{
+    struct err err = { 0 };
+    if (!configure(scenario_word(1), given(2), &err))
+        fail_msg("%s: %s", given(2).p, err.text);
+    w.replies_count = 0;
+    launch(&w.run, scenario_has("quiet"));
+    w.run.quiet = false;
+}
+
+static void send(struct str body)
+{
+    struct reply r = { scenario_word(1), (int)scenario_number("status", 200), scenario_option("header"), body };
+    w.replies[w.replies_count++] = r;
+    w.run.quiet = scenario_has("quiet");
+    deliver(&w.run, asked(r.to), r);
+    w.run.quiet = false;
+}
+
+/* reply PART BODY [--status=200] [--header=Name:value] [--xml | --rpc | --raw] [--quiet] */
+static void reply(void)
+{
+    send(scenario_has("raw") ? given(2) : encoded(read_value(given(2))));
+}
+
+/* spoil [--status=500]: all from the start again, once for each reply, which says "no" instead */
+static void spoil(void)
+{
+    for (size_t bad = 0; bad < w.replies_count; bad++) {
+        struct run r;
+        struct ask *a;
+        launch(&r, true);
+        for (size_t i = 0; i < w.replies_count && (a = find_ask(&r, w.replies[i].to)) != NULL; i++) {
+            const struct reply no = { .status = (int)scenario_number("status", 500), .body = STR("no") };
+            deliver(&r, a, i == bad ? no : w.replies[i]);
+        }
+        if (r.has_heard || r.open_count)
+            scenario_say("does without %s", w.replies[bad].to.p);
+        stop(&r);
+    }
+}
+
+/* pass SPAN; wake: until it wants to be woken */
+static void pass(void)
+{
+    w.run.now = mono_add(w.run.now, scenario_ms(scenario_word(1)));
+}
+
+static void wake(void)
+{
+    struct run *r = &w.run;
+    assert_true(r->m->wake.ms != MONO_NEVER.ms);
+    r->now = mono_before(r->now, r->m->wake) ? r->m->wake : r->now;
+    r->wake = r->m->wake = MONO_NEVER;
+    r->quiet = scenario_has("quiet");
+    r->m->type->wake(enter(r));
+    perform(r);
+    r->quiet = false;
+}
+
+static void stream(struct str bytes)
+{
+    if (!w.run.m->type->piece(enter(&w.run), asked(scenario_word(1)), bytes))
+        scenario_say("wants no more");
+    perform(&w.run);
+}
+
+/* piece PART BYTES */
+static void piece(void)
+{
+    stream(given(2));
+}
+
+/* event PART TYPE OBJECT: in a watch of Kubernetes */
+static void event(void)
+{
+    stream(encoded(json_pack("{s:s,s:o}", "type", scenario_word(2).p, "object", read_object(given(3)))));
+}
+
+/* list PART [--continue=TOKEN]: an object of Kubernetes a line; lines that are indented go on */
+static void list(void)
+{
+    json_t *items = json_array();
+    for (struct str rest = scenario_more(); rest.n;) {
+        size_t n = 1;
+        while (n < rest.n && (rest.p[n - 1] != '\n' || rest.p[n] == ' '))
+            n++;
+        json_array_append_new(items, read_object(str_trim(str_sub(rest, 0, n))));
+        rest = str_from(rest, n);
+    }
+    send(encoded(json_pack("{s:o,s:{s:s,s:s*}}", "items", items, "metadata", "resourceVersion", "5", "continue",
+                           scenario_has("continue") ? scenario_option("continue").p : NULL)));
+}
+
+/* resolve PART [RECORD...] [--code=0] [--cut]: a record is an address, or a name of the type that was asked for */
+static void resolve(void)
+{
+    struct str question = asked(scenario_word(1))->body, record;
+    struct buf b = { 0 };
+    size_t end = DNS_HEADER + strlen(question.p + DNS_HEADER) + 5, count = 0;
+    while (scenario_word(2 + count).n)
+        count++;
+    buf_append(&b, question.p, 2);
+    buf_be16(&b, (uint16_t)((scenario_has("cut") ? 0x8200 : 0x8000) | scenario_number("code", 0)));
+    buf_be64(&b, (UINT64_C(1) << 16 | count) << 32);
+    buf_append(&b, question.p + DNS_HEADER, end - DNS_HEADER);
+    for (size_t i = 0; (record = scenario_word(2 + i)).n; i++) {
+        struct buf data = { 0 };
+        struct ip ip;
+        char type = question.p[end - 3];
+        buf_str(&data, type == DNS_SRV ? STR("\0\1\0\2\x23\x8c") : type == DNS_MX ? STR("\0\1") : STR_EMPTY);
+        if (ip_parse(record, &ip))
+            buf_append(&data, ip.b, ip.n);
+        else
+            buf_printf(&data, "%c%s%c", (char)record.n, record.p, 0);
+        buf_be16(&b, 0xC000 | DNS_HEADER);
+        buf_append(&b, question.p + end - 4, 4);
+        buf_be32(&b, 60);
+        buf_be16(&b, (uint16_t)data.n);
+        buf_str(&b, kept(&data));
+    }
+    send(kept(&b));
+}
+
+/* ---- The world ---- */
+
+/* file PATH TEXT; remove PATH; env NAME=VALUE...: all there is */
+static void put_file(void)
+{
+    memfs_put(w.files, scenario_word(1), given(2));
+}
+
+static void remove_file(void)
+{
+    assert_true(w.world.fs->remove(w.world.fs, scenario_word(1), &(struct err){ 0 }));
+}
+
+static void env(void)
+{
+    memset(w.environ, 0, sizeof w.environ);
+    for (size_t i = 1; scenario_word(i).n; i++)
+        w.environ[i - 1] = scenario_word(i).p;
+}
+
+static void let(void)
+{
+    scenario_alias(scenario_word(1), scenario_word(2));
+}
+
+static void metrics(void)
+{
+    scenario_say_metrics(w.metrics, scenario_word(1));
+}
+
+static bool stat_with_time(struct fs *fs, struct str path, struct fs_stat *st, struct err *err)
+{
+    bool ok = w.stat(fs, path, st, err);
+    st->mtime_ms = 1700000000999;
+    return ok;
+}
+
+static void begin(void)
+{
+    memset(&w, 0, sizeof w);
+    w.files = memfs_new();
+    w.metrics = metric_registry_new();
+    w.world = (struct mechanism_world){ memfs_fs(w.files), w.environ, STR("here"), discovery_stats_new(w.metrics), 1 };
+    w.stat = w.world.fs->stat;
+    w.world.fs->stat = stat_with_time;
+}
+
+static void end(void)
+{
+    stop(&w.run);
+    yaml_doc_deinit(&w.doc);
+    metric_registry_free(w.metrics);
+    discovery_stats_free(w.world.stats);
+    memfs_free(w.files);
+    memset(&w, 0, sizeof w);
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "check", check },
+        { "needs", needs },
+        { "start", start },
+        { "reply", reply },
+        { "spoil", spoil },
+        { "pass", pass },
+        { "wake", wake },
+        { "piece", piece },
+        { "event", event },
+        { "list", list },
+        { "resolve", resolve },
+        { "file", put_file },
+        { "env", env },
+        { "remove", remove_file },
+        { "let", let },
+        { "metrics", metrics },
+        { 0 },
+    };
+    static const char *const paths[] = {
+        "tests/unit/discovery/kinds/checks.scn",     "tests/unit/discovery/kinds/plain.scn",
+        "tests/unit/discovery/kinds/registries.scn", "tests/unit/discovery/kinds/docker.scn",
+        "tests/unit/discovery/kinds/aws.scn",        "tests/unit/discovery/kinds/signed_in.scn",
+        "tests/unit/discovery/kinds/clouds.scn",     "tests/unit/discovery/kubernetes/watches.scn",
+        "tests/unit/discovery/kubernetes/roles.scn", NULL,
+    };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}
