@@ -150,6 +150,42 @@ static void a_mechanism_that_is_not_built_says_so_with_its_line(void **state)
     done(&f);
 }
 
+static void the_files_of_targets_are_listed(void **state)
+{
+    struct fixture f;
+    (void)state;
+    assert_true(bind(&f, "{vultr_sd_configs: [{}], file_sd_configs: [{files: [a.yml, '/*.yml']}, {files: [c.json]}]}"));
+    struct str_list all = discovery_configs_lists(&f.c, &f.arena);
+    assert_int_equal(all.n, 3);
+    assert_true(str_eq(all.v[0], STR("/etc/x/a.yml")) && str_eq(all.v[1], STR("/*.yml")) &&
+                str_eq(all.v[2], STR("/etc/x/c.json")));
+    done(&f);
+}
+
+static void note_kind(void *arg, struct str name, bool built)
+{
+    buf_printf(arg, "%s%.*s ", built ? "" : "no ", STR_ARG(name));
+}
+
+static void kinds_are_listed_by_their_short_names(void **state)
+{
+    struct buf all = { 0 };
+    (void)state;
+    discovery_list_kinds(note_kind, &all);
+    assert_true(str_starts(buf_view(&all), STR("aws azure ")));
+    assert_true(str_ends(buf_view(&all), STR(" scaleway no serverset stackit static triton uyuni vultr ")));
+    buf_deinit(&all);
+}
+
+static void a_section_that_is_null_is_told_by_its_line(void **state)
+{
+    struct fixture f;
+    (void)state;
+    assert_false(bind(&f, "vultr_sd_configs:\n- {}\n- ~\n"));
+    assert_true(f.err.line == 3 && f.err.column == 0);
+    done(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -158,6 +194,9 @@ int main(void)
         cmocka_unit_test(names_of_files_are_relative_to_the_folder),
         cmocka_unit_test(rows_do_not_get_into_each_others_way),
         cmocka_unit_test(a_mechanism_that_is_not_built_says_so_with_its_line),
+        cmocka_unit_test(the_files_of_targets_are_listed),
+        cmocka_unit_test(kinds_are_listed_by_their_short_names),
+        cmocka_unit_test(a_section_that_is_null_is_told_by_its_line),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

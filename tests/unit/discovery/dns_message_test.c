@@ -1,5 +1,7 @@
 #include "discovery/dns_message.h"
 
+#include "base/mem.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -70,6 +72,116 @@ static void what_breaks_off_or_is_another_answer_is_refused(void **state)
     arena_deinit(&a);
 }
 
+static void edns_says_how_long_an_answer_may_be(void **state)
+{
+    struct buf b = { 0 };
+    struct err err = { 0 };
+    (void)state;
+    assert_true(dns_question_write(&b, 0x102, STR("a.b"), DNS_A, true, &err));
+    assert_true(str_eq(buf_view(&b), STR("\1\2\1\0\0\1\0\0\0\0\0\1" NAME "\0\1\0\1"
+                                         "\0\0\51\20\0\0\0\0\0\0\0")));
+    buf_deinit(&b);
+}
+
+/* The message from memory of its very size, as "code, name:port, ..." or what is wrong. */
+static void reads_as(struct str message, const char *want)
+{
+    struct arena a;
+    struct dns_reply r;
+    struct err err = { 0 };
+    struct buf got = { 0 };
+    char *exact = mem_dup(message.p, message.n);
+    memset(&r, 1, sizeof r);
+    arena_init(&a, ARENA_NO_LIMIT);
+    if (dns_reply_parse(&a, str_of(exact, message.n), 7, &r, &err))
+        buf_printf(&got, "%d%s", r.code, r.truncated ? " cut" : "");
+    for (size_t i = 0; got.n && i < r.records_count; i++)
+        buf_printf(&got, ", %.*s:%d", STR_ARG(r.records[i].name), r.records[i].port);
+    assert_string_equal(got.n ? got.p : err.text, want);
+    mem_free(exact);
+    buf_deinit(&got);
+    arena_deinit(&a);
+}
+
+#define RECORD(type, length) "\300\14\0" type "\0\1\0\0\0\1\0" length
+
+static void records_are_read_as_far_as_they_are_known(void **state)
+{
+    (void)state;
+    reads_as(STR(HEAD("\3") RECORD("\5", "\2") "xx" RECORD("\2", "\1") "\0" RECORD("\17", "\4") "\0\1\300\16"),
+             "0, .:0, b.:0");
+    reads_as(STR(HEAD("\1") RECORD("\2", "\12") "\10\37 !~\177.\\a\0"), "0, \\031\\ !~\\127\\.\\\\a.:0");
+    reads_as(STR(HEAD("\2") RECORD("\2", "\4") "\1c\300\14"
+                                               "\1d\300\41\0\41\0\1\0\0\0\1\0\10"
+                                               "\0\0\0\0\1\2\300\41"),
+             "0, c.a.b.:0, c.a.b.:258");
+    reads_as(STR("\0\7\x81\x9f\0\0\0\0\0\0\0\0"), "15");
+    reads_as(STR("\0\7\x83\x80\0\0\0\5\0\0\0\0"), "0 cut");
+    reads_as(STR("\0\7\x81\x80\0\0\0\1\0\0\0\0"
+                 "\0\0\20\0\1\0\0\0\1\0\0"),
+             "0");
+}
+
+static void a_record_that_is_wrong_refuses_the_answer(void **state)
+{
+    const struct str whole = STR(HEAD("\1") RECORD("\41", "\12") "\0\0\0\0\0\120\1c\300\14");
+    (void)state;
+    for (size_t n = 0; n < whole.n; n++)
+        reads_as(str_sub(whole, 0, n), n < 12   ? "dns: overflow unpacking header"
+                                       : n < 17 ? "dns: bad question"
+                                                : "dns: bad record");
+    reads_as(STR(HEAD("\1") RECORD("\1", "\5") "\1\2\3\4\5"), "dns: bad record");
+    reads_as(STR(HEAD("\1") RECORD("\34", "\4") "\1\2\3\4"), "dns: bad record");
+    reads_as(STR(HEAD("\1") RECORD("\17", "\1") "\0"), "dns: bad record");
+    reads_as(STR(HEAD("\1") RECORD("\2", "\2") "\2a"), "dns: bad record");
+    reads_as(STR(HEAD("\1") RECORD("\2", "\2") "\301\14"), "dns: bad record");
+    reads_as(STR(HEAD("\1") "\300\14\0\20\0\1\0\0\0\1\0"), "dns: bad record");
+    reads_as(STR(HEAD("\1") RECORD("\20", "\2") "x"), "dns: bad record");
+}
+
+/* Of 63 bytes a label, and of 255 all, with their lengths and the root's. */
+static void names_are_bounded_both_ways(void **state)
+{
+    static const struct {
+        size_t labels[4];
+        bool fits;
+    } cases[] = { { { 63 }, true }, { { 64 }, false }, { { 63, 63, 63, 61 }, true }, { { 63, 63, 63, 62 }, false } };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf name = { 0 }, question = { 0 }, message = { 0 };
+        struct err err = { 0 };
+        buf_str(&message, STR("\0\7\x81\x80\0\1\0\0\0\0\0\0"));
+        for (size_t k = 0; k < 4 && cases[i].labels[k]; k++) {
+            buf_fill(&name, 'a', cases[i].labels[k]);
+            buf_byte(&name, '.');
+            buf_byte(&message, (char)cases[i].labels[k]);
+            buf_fill(&message, 'a', cases[i].labels[k]);
+        }
+        buf_str(&message, STR("\0\0\1\0\1"));
+        assert_int_equal(dns_question_write(&question, 7, buf_view(&name), DNS_A, false, &err), cases[i].fits);
+        reads_as(buf_view(&message), cases[i].fits ? "0" : "dns: bad question");
+        buf_deinit(&name);
+        buf_deinit(&question);
+        buf_deinit(&message);
+    }
+}
+
+static void a_name_follows_at_most_64_pointers(void **state)
+{
+    (void)state;
+    for (unsigned pointers = 64; pointers <= 65; pointers++) {
+        struct buf message = { 0 };
+        buf_str(&message, STR("\0\7\x81\x80\0\1\0\0\0\0\0\0"
+                              "\301\0"));
+        buf_fill(&message, 'x', 256 - message.n);
+        for (unsigned i = 1; i < pointers; i++)
+            buf_be16(&message, (uint16_t)(0xC000 | (message.n + 2)));
+        buf_byte(&message, 0);
+        reads_as(buf_view(&message), pointers == 64 ? "0" : "dns: bad question");
+        buf_deinit(&message);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -77,6 +189,11 @@ int main(void)
         cmocka_unit_test(names_may_point_back),
         cmocka_unit_test(a_name_that_points_at_itself_is_refused),
         cmocka_unit_test(what_breaks_off_or_is_another_answer_is_refused),
+        cmocka_unit_test(edns_says_how_long_an_answer_may_be),
+        cmocka_unit_test(records_are_read_as_far_as_they_are_known),
+        cmocka_unit_test(a_record_that_is_wrong_refuses_the_answer),
+        cmocka_unit_test(names_are_bounded_both_ways),
+        cmocka_unit_test(a_name_follows_at_most_64_pointers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

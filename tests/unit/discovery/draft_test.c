@@ -46,11 +46,30 @@ static void too_many_targets_are_refused(void **state)
     arena_deinit(&a);
 }
 
+/* The value is never looked at. */
+static void names_values_and_the_source_are_bounded_together(void **state)
+{
+    struct arena a;
+    struct group_draft g;
+    struct err err = { 0 };
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t more = 0; more < 2; more++) {
+        group_draft_init(&g, &a, STR("s"));
+        label_put(&g.labels, "a", str_of("", DRAFT_BYTES_MAX - 2 - sizeof(struct label) + more));
+        assert_true(g.overflow == more && g.labels.n == !more);
+    }
+    assert_null(group_draft_finish(&g, &err));
+    assert_string_equal(err.text, "s: more than 200000 targets or 256 MiB of labels");
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(labels_are_sorted_empty_ones_dropped_and_the_last_wins),
         cmocka_unit_test(too_many_targets_are_refused),
+        cmocka_unit_test(names_values_and_the_source_are_bounded_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,8 @@
 #include "discovery/kubernetes/selector.h"
 
+#include "base/buf.h"
+#include "base/mem.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -37,11 +40,86 @@ static void selectors_that_it_refuses(void **state)
             fail_msg("`%s` was taken", fields[i]);
 }
 
+/* From memory of its very size; `want` is how the error ends, "": there is none. */
+static void says(bool (*check)(struct str text, struct err *err), struct str text, const char *want)
+{
+    struct err err = { 0 };
+    char *exact = mem_dup(text.p, text.n);
+    bool ok = check(str_of(exact, text.n), &err);
+    mem_free(exact);
+    if (ok != !want[0] || !str_ends(err_text(&err), str_c(want)))
+        fail_msg("`%s`: %s", text.p, err.text);
+}
+
+static void a_refusal_says_what_was_found(void **state)
+{
+    static const char *const labels[][2] = {
+        { "a,", "found '', expected: identifier after ','" },
+        { "a,,b", "found ',', expected: identifier" },
+        { "!", "found '', expected: identifier" },
+        { "a b", "found 'b', expected: in, notin, =, ==, !=, gt, lt" },
+        { "a!", "found '!', expected: in, notin, =, ==, !=, gt, lt" },
+        { "a=b c", "found 'c', expected: ',' or 'end of string'" },
+        { "a===b", "found '=', expected: identifier" },
+        { "a in b", "found 'b', expected: '('" },
+        { "a in (b", "found '', expected: ',' or ')'" },
+        { "a in (b c)", "found 'c', expected: ',' or ')'" },
+        { "a in (=)", "found '=', expected: ',' or ')'" },
+        { "a in (b-)", "\"b-\": no label value" },
+        { "a<", "the value must be an integer" },
+        { "a>9", "" },
+        { "a-", "\"a-\": no label key" },
+        { "a/", "\"a/\": no label key" },
+        { "a./b", "\"a./b\": no label key" },
+        { "a..b/c", "\"a..b/c\": no label key" },
+        { "a_b/c", "\"a_b/c\": no label key" },
+        { "a-b/c.d=e-f", "" },
+    };
+    static const char *const fields[][2] = {
+        { "a=b,c,d=e", "invalid selector: 'a=b,c,d=e'; can't understand 'c'" },
+        { "a\\,b", "can't understand 'a\\,b'" },
+        { "a\\", "can't understand 'a\\'" },
+        { "a!==b", "unescaped character in value: =" },
+        { "a===b", "unescaped character in value: =" },
+        { "!==", "unescaped character in value: =" },
+        { "a=b\\xy", "invalid escape sequence: \\x" },
+        { "a=b,c=\\", "invalid escape sequence: \\" },
+        { "==a", "" },
+        { "a=\\\\,b=\\=", "" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(labels); i++)
+        says(k8s_label_selector_check, str_c(labels[i][0]), labels[i][1]);
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++)
+        says(k8s_field_selector_check, str_c(fields[i][0]), fields[i][1]);
+}
+
+static void names_have_63_bytes_and_prefixes_253(void **state)
+{
+    static const struct {
+        const char *before, *after, *error;
+        size_t most;
+    } cases[] = { { "", "", "no label key", 63 },
+                  { "a=", "", "no label value", 63 },
+                  { "a.", "/b", "no label key", 251 } };
+    (void)state;
+    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+        struct buf text = { 0 };
+        buf_c(&text, cases[i / 2].before);
+        buf_fill(&text, 'x', cases[i / 2].most + i % 2);
+        buf_c(&text, cases[i / 2].after);
+        says(k8s_label_selector_check, buf_view(&text), i % 2 ? cases[i / 2].error : "");
+        buf_deinit(&text);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(selectors_that_an_api_server_takes),
         cmocka_unit_test(selectors_that_it_refuses),
+        cmocka_unit_test(a_refusal_says_what_was_found),
+        cmocka_unit_test(names_have_63_bytes_and_prefixes_253),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,169 @@
+/* Several consumers and what they share. Providers are known by the order in which they came. */
+#include "lib/scenario.h"
+
+#include "discovery/draft.h"
+#include "discovery/manager_int.h"
+#include "yaml/doc.h"
+
+#define LIST_MAX 32
+
+static struct {
+    struct metric_registry *metrics;
+    struct manager m;
+    mono_ms now;
+    struct yaml_doc docs[LIST_MAX];
+    int references[LIST_MAX]; /* to each of them */
+    size_t docs_count;
+    struct provider *providers[LIST_MAX];
+    size_t providers_count;
+    const struct target_set *sets[LIST_MAX]; /* all that were told */
+    size_t sets_count;
+} w;
+
+static void retain(void *owner)
+{
+    ++*(int *)owner;
+}
+
+static void release(void *owner)
+{
+    assert_true(--*(int *)owner >= 0);
+}
+
+static bool was_told(const struct target_group *g)
+{
+    for (size_t i = 0; i < w.sets_count; i++)
+        for (size_t k = 0; k < w.sets[i]->groups_count; k++)
+            if (w.sets[i]->groups[k] == g)
+                return true;
+    return false;
+}
+
+static void updated(void *arg, struct str consumer, const struct target_set *s)
+{
+    struct buf b = { 0 };
+    assert_ptr_equal(arg, &w);
+    for (size_t i = 0; i < s->groups_count; i++) {
+        const struct target_group *g = s->groups[i];
+        buf_printf(&b, "; %s %.*s%s", was_told(g) ? "same" : "new", STR_ARG(g->source), scenario_show(g->labels));
+        for (size_t k = 0; k < g->targets_count; k++)
+            buf_printf(&b, " %.*s", STR_ARG(labels_get(g->targets[k], STR("__address__"))));
+    }
+    scenario_say("tells %s%s", consumer.p, arena_str_take(scenario_arena(), &b).p);
+    w.sets[w.sets_count++] = s;
+}
+
+static void tell(void)
+{
+    manager_tell(&w.m, w.now, (double)w.now.ms / 1000, updated, &w);
+    if (manager_deadline(&w.m).ms != MONO_NEVER.ms)
+        scenario_say("more in %lld ms", (long long)(manager_deadline(&w.m).ms - w.now.ms));
+}
+
+static void follow_providers(void)
+{
+    for (size_t i = 0; i < w.providers_count; i++)
+        if (w.providers[i] && !w.providers[i]->wanted) {
+            scenario_say("%zu ends", i);
+            manager_free_provider(&w.m, w.providers[i]);
+            w.providers[i] = NULL;
+        }
+    size_t before = w.providers_count;
+    for (struct provider *p = w.m.providers; p && !p->started; p = p->next)
+        w.providers_count++;
+    size_t at = w.providers_count;
+    for (struct provider *p = w.m.providers; at > before; p = p->next)
+        (w.providers[--at] = p)->started = true;
+    for (; at < w.providers_count; at++)
+        scenario_say("%zu begins: %s for %.*s", at, w.providers[at]->m->kind->name,
+                     STR_ARG(w.providers[at]->m->consumer));
+}
+
+/* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--folder=] */
+static void apply(void)
+{
+    struct arena *a = scenario_arena();
+    struct discovery_consumer consumers[LIST_MAX];
+    struct err err = { 0 };
+    int *owner = &w.references[w.docs_count];
+    struct yaml_doc *doc = &w.docs[w.docs_count++];
+    assert_true(yaml_parse(doc, scenario_word(1).n ? scenario_word(1) : scenario_more(), &err));
+    for (size_t i = 0; i < doc->root->n; i++) {
+        struct discovery_configs *c = ARENA_NEW(a, struct discovery_configs);
+        if (!bind_document(&(struct binding){ .arena = a }, &discovery_configs_bind, doc->root->pairs[i].value, c,
+                           &err))
+            fail_msg("%s", err.text);
+        discovery_configs_resolve(c, scenario_option("folder"), a);
+        consumers[i] = (struct discovery_consumer){ doc->root->pairs[i].key->text, c, retain, release, owner };
+    }
+    manager_apply(&w.m, w.now, consumers, doc->root->n);
+    follow_providers();
+    tell();
+}
+
+/* hear PROVIDER [ADDRESS] [--partial] [--unasked]: a change without an answer */
+static void hear(void)
+{
+    struct provider *p = w.providers[scenario_word(1).p[0] - '0'];
+    struct group_draft g;
+    group_draft_init(&g, scenario_arena(), arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
+    if (scenario_word(2).n)
+        label_put(group_draft_target(&g), "__address__", scenario_word(2));
+    mechanism_put_group(p->m, group_draft_finish(&g, &(struct err){ 0 }));
+    p->m->received = !scenario_has("unasked");
+    p->m->partial = scenario_has("partial");
+    manager_heard(&w.m, p, w.now);
+    assert_false(p->m->changed || p->m->received);
+    tell();
+}
+
+static void pass(void)
+{
+    w.now = mono_add(w.now, scenario_ms(scenario_word(1)));
+    tell();
+}
+
+static void references(void)
+{
+    for (size_t i = 0; i < w.docs_count; i++)
+        scenario_say("%d to configuration %zu", w.references[i], i);
+}
+
+static void metrics(void)
+{
+    scenario_say_metrics(w.metrics, scenario_word(1));
+}
+
+static void begin(void)
+{
+    memset(&w, 0, sizeof w);
+    w.now.ms = 1000;
+    w.metrics = metric_registry_new();
+    manager_init(&w.m, &(struct mechanism_world){ .stats = discovery_stats_new(w.metrics) }, STR("scrape"), 300);
+}
+
+static void end(void)
+{
+    while (w.m.providers)
+        manager_free_provider(&w.m, w.m.providers);
+    manager_deinit(&w.m);
+    for (size_t i = 0; i < w.sets_count; i++)
+        target_set_release(w.sets[i]);
+    for (size_t i = 0; i < w.docs_count; i++) {
+        assert_int_equal(w.references[i], 0);
+        yaml_doc_deinit(&w.docs[i]);
+    }
+    metric_registry_free(w.metrics);
+    discovery_stats_free(w.m.world.stats);
+    memset(&w, 0, sizeof w);
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = {
+        { "apply", apply },           { "hear", hear },       { "pass", pass },
+        { "references", references }, { "metrics", metrics }, { 0 },
+    };
+    static const char *const paths[] = { "tests/unit/discovery/consumers.scn", NULL };
+    return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
+}
