@@ -60,6 +60,8 @@ set(TEST_INCLUDES ${PROJECT_SOURCE_DIR}/tests)
 # configurations as users write them, so those tests link the reader of files too.
 set(TEST_LIBS_dispatch tocsin_config)
 set(TEST_LIBS_scrape tocsin_config)
+set(TEST_LIBS_regex tocsin_model) # as the next, for tests/lib/scenario.c
+set(TEST_LIBS_yaml tocsin_model)
 set(UNIT_FOLDERS ${ALL_FOLDERS})
 if(TOCSIN_FUZZ)
   set(UNIT_FOLDERS "")
