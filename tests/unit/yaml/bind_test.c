@@ -267,6 +267,48 @@ static void walk_visits_every_row(void **state)
                                ARRAY_LEN(keyed_fields));
 }
 
+static void past_the_errors_that_are_kept_objects_with_errors_still_are_not_checked(void **state)
+{
+    struct buf text = { 0 };
+    struct fixture f;
+    (void)state;
+    buf_c(&text, "list: [");
+    for (size_t i = 0; i < BIND_TYPE_ERRORS_MAX; i++)
+        buf_c(&text, "[],");
+    buf_c(&text, "]\nobject: {name: [], n: 13}");
+    assert_false(bind(&f, text.p));
+    assert_true(
+        str_starts(err_text(&f.err), STR("yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string\n")));
+    done(&f);
+    buf_deinit(&text);
+}
+
+static void hooks_are_told_of_errors_in_elements(void **state)
+{
+    struct fixture f;
+    (void)state;
+    assert_true(bind(&f, "tree: [[a], [[], a], {a: b}, {a: []}]"));
+    struct binding b = { .arena = &f.arena };
+    const struct yaml_node **nodes = f.thing.tree->items;
+    struct str_list list;
+    struct str_map map = { 0 };
+    assert_int_equal(bind_read_strs(&b, nodes[0], &list), BIND_OK);
+    assert_int_equal(bind_read_strs(&b, nodes[1], &list), BIND_TYPE_ERROR);
+    assert_int_equal(bind_read_str_map(&b, nodes[2], "", &map), BIND_OK);
+    assert_int_equal(bind_read_str_map(&b, nodes[3], "", &map), BIND_TYPE_ERROR);
+    assert_true(str_map_has(&map, STR("a")) && !str_map_has(&map, STR("b")) && str_map_get(&map, STR("b")).n == 0);
+    done(&f);
+}
+
+static void entries_of_maps_are_sorted_by_their_bytes(void **state)
+{
+    struct fixture f;
+    (void)state;
+    assert_true(bind(&f, "lists: {b9: [], b10: []}"));
+    assert_true(str_eq(f.thing.lists.v[0].key, STR("b10")));
+    done(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -278,6 +320,9 @@ int main(void)
         cmocka_unit_test(misspelt_keys_get_a_hint),
         cmocka_unit_test(dump_hides_secrets_and_leaves_zeros_out),
         cmocka_unit_test(walk_visits_every_row),
+        cmocka_unit_test(past_the_errors_that_are_kept_objects_with_errors_still_are_not_checked),
+        cmocka_unit_test(hooks_are_told_of_errors_in_elements),
+        cmocka_unit_test(entries_of_maps_are_sorted_by_their_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

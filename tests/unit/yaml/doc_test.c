@@ -191,14 +191,111 @@ static void a_slash_may_not_be_escaped_in_double_quotes(void **state)
     refuses("a: 1\nb: \"\\/\"\n", "yaml: line 2: found unknown escape character");
 }
 
+/* The text is freed. */
+static enum err_code verdict(struct buf *text, struct err *err)
+{
+    struct yaml_doc doc;
+    *err = (struct err){ 0 };
+    bool ok = yaml_parse(&doc, buf_view(text), err);
+    assert_int_equal(ok, err->code == ERR_NONE);
+    yaml_doc_deinit(&doc);
+    buf_deinit(text);
+    return err->code;
+}
+
+static void depth_and_size_are_bounded(void **state)
+{
+    struct buf text = { 0 };
+    struct err err;
+    (void)state;
+    for (size_t depth = YAML_DEPTH_MAX; depth <= YAML_DEPTH_MAX + 1; depth++) {
+        buf_c(&text, "- []\n- ");
+        buf_fill(&text, '[', depth - 1);
+        buf_fill(&text, ']', depth - 1);
+        assert_int_equal(verdict(&text, &err), depth == YAML_DEPTH_MAX ? ERR_NONE : ERR_LIMIT);
+    }
+    assert_string_equal(err.text, "yaml: line 2: exceeded max depth of 100");
+    assert_true(err.line == 2 && err.column == 0);
+    buf_fill(&text, '@', YAML_BYTES_MAX);
+    assert_int_equal(verdict(&text, &err), ERR_INVALID);
+    buf_fill(&text, '@', YAML_BYTES_MAX + 1);
+    assert_int_equal(verdict(&text, &err), ERR_LIMIT);
+    assert_string_equal(err.text, "yaml: document is larger than 16777216 bytes");
+}
+
+/* A list of an anchor and its aliases. */
+static enum err_code with_aliases(const char *open, const char *item, const char *close, const char *alias,
+                                  size_t aliases)
+{
+    struct buf text = { 0 };
+    struct err err;
+    buf_printf(&text, "[&a %s", open);
+    for (size_t i = 0; i < 10; i++)
+        buf_c(&text, item);
+    buf_c(&text, close);
+    for (size_t i = 0; i < aliases; i++)
+        buf_printf(&text, ", %s", alias);
+    buf_byte(&text, ']');
+    return verdict(&text, &err);
+}
+
+/* An alias is a step and those of its node; a merge one more for each pair. */
+static void aliases_may_cause_99_of_100_steps(void **state)
+{
+    (void)state;
+    assert_int_equal(with_aliases("[", "x,", "]", "*a", 99), ERR_NONE); /* 12 nodes, 12 steps each */
+    assert_int_equal(with_aliases("[", "x,", "]", "*a", 100), ERR_LIMIT);
+    assert_int_equal(with_aliases("{", "x: y,", "}", "*a", 99), ERR_NONE);
+    assert_int_equal(with_aliases("{", "x: y,", "}", "*a", 100), ERR_LIMIT);
+    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", "*a", 102),
+                     ERR_NONE); /* 24 nodes and 10 pairs, 23 steps each */
+    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", "*a", 103), ERR_LIMIT);
+}
+
+/* 520,000 of 545,000 steps are just below what is allowed there, 95.4 %. */
+static void the_larger_a_document_the_smaller_the_part_of_aliases(void **state)
+{
+    (void)state;
+    for (size_t aliases = 52; aliases <= 53; aliases++) {
+        struct buf text = { 0 };
+        struct err err;
+        buf_c(&text, "[&a [");
+        for (size_t i = 0; i < 9998; i++)
+            buf_c(&text, "x,");
+        buf_c(&text, "]");
+        for (size_t i = 0; i < 15000 + aliases; i++)
+            buf_c(&text, i < 15000 ? ",x" : ",*a");
+        buf_c(&text, "]");
+        assert_int_equal(verdict(&text, &err), aliases == 52 ? ERR_NONE : ERR_LIMIT);
+    }
+}
+
+static void only_scalars_of_mappings_are_keys(void **state)
+{
+    struct yaml_doc doc;
+    (void)state;
+    assert_null(yaml_get(parse(&doc, "{[]: a, {}: b}"), STR_EMPTY));
+    yaml_doc_deinit(&doc);
+    assert_null(yaml_get(parse(&doc, "[a]"), STR("a")));
+    assert_null(yaml_get(NULL, STR("a")));
+    yaml_doc_deinit(&doc);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plain_scalars_are_yaml_1_1),         cmocka_unit_test(scalars_keep_their_text),
-        cmocka_unit_test(merges_take_the_place_of_their_key), cmocka_unit_test(errors_are_go_yamls),
-        cmocka_unit_test(only_the_first_document_counts),     cmocka_unit_test(billion_laughs_end),
+        cmocka_unit_test(plain_scalars_are_yaml_1_1),
+        cmocka_unit_test(scalars_keep_their_text),
+        cmocka_unit_test(merges_take_the_place_of_their_key),
+        cmocka_unit_test(errors_are_go_yamls),
+        cmocka_unit_test(only_the_first_document_counts),
+        cmocka_unit_test(billion_laughs_end),
         cmocka_unit_test(an_apostrophe_may_be_escaped_in_double_quotes),
         cmocka_unit_test(a_slash_may_not_be_escaped_in_double_quotes),
+        cmocka_unit_test(depth_and_size_are_bounded),
+        cmocka_unit_test(aliases_may_cause_99_of_100_steps),
+        cmocka_unit_test(the_larger_a_document_the_smaller_the_part_of_aliases),
+        cmocka_unit_test(only_scalars_of_mappings_are_keys),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

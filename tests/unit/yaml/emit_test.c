@@ -89,6 +89,41 @@ static void trees_come_back(void **state)
     yaml_doc_deinit(&doc);
 }
 
+static void digits_in_keys_count_as_numbers_and_signs_come_before_letters(void **state)
+{
+    static const char *const pairs[][2] = {
+        { "a9", "a10" },
+        { "a1", "a01" },
+        { "a01", "a2" },
+        { "a19", "a100" },
+        { "a10x", "a1x" },
+        { "a12", "a101" },
+        { "a102", "a1001" },
+        { "a001", "a02" },
+        { "1a002", "1a10" },
+        { "-", "." },
+        { "-", "0" },
+        { "a0", "a00" },
+        { "a100", "a101" },
+        { "a1002", "a10001" },
+        { "a9", "a99999999999999999999" },
+        { "\u00a9", "A" },
+        { "z", "\u00aa" },
+        { "\u00ab", "A" },
+        { "\u00f7", "A" },
+        { "z", "\u00f8" },
+        { "\U0001faff", "A" },
+        { "\xc2\x80", "A" },
+        { "\u00e4a", "\u00e4b" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {
+        struct str a = str_c(pairs[i][0]), b = str_c(pairs[i][1]);
+        if (yaml_key_cmp(a, b) != -1 || yaml_key_cmp(b, a) != 1 || yaml_key_cmp(a, a) != 0)
+            fail_msg("%s does not come before %s", a.p, b.p);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -96,6 +131,7 @@ int main(void)
         cmocka_unit_test(long_lines_are_folded),
         cmocka_unit_test(keys_sort_as_in_go_yaml),
         cmocka_unit_test(trees_come_back),
+        cmocka_unit_test(digits_in_keys_count_as_numbers_and_signs_come_before_letters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
