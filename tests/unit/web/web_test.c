@@ -183,6 +183,16 @@ static void silences_are_named_by_every_form_of_a_uuid(void **state)
     deinit(&f);
 }
 
+static void a_prefix_has_one_slash_before_it_or_is_none(void **state)
+{
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    assert_true(str_eq(web_prefix(&a, STR("a/b//")), STR("/a/b")));
+    assert_int_equal(web_prefix(&a, STR("/")).n, 0);
+    arena_deinit(&a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -191,6 +201,7 @@ int main(void)
         cmocka_unit_test(a_start_that_fails_refuses_who_waited),
         cmocka_unit_test(beside_a_prefix_only_get_is_led_on),
         cmocka_unit_test(silences_are_named_by_every_form_of_a_uuid),
+        cmocka_unit_test(a_prefix_has_one_slash_before_it_or_is_none),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
