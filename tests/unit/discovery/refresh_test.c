@@ -127,6 +127,14 @@ static void a_look_that_finds_too_much_fails(void **state)
     hand_end(&h);
 }
 
+static void nothing_may_be_freed(void **state)
+{
+    (void)state;
+    ask_free(NULL);
+    mechanism_free(NULL);
+    discovery_stats_free(NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -135,6 +143,7 @@ int main(void)
         cmocka_unit_test(the_answers_of_one_look_are_bounded_together),
         cmocka_unit_test(of_too_many_texts_the_last_gives_way),
         cmocka_unit_test(a_look_that_finds_too_much_fails),
+        cmocka_unit_test(nothing_may_be_freed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -296,6 +296,7 @@ static void hooks_are_told_of_errors_in_elements(void **state)
     assert_int_equal(bind_read_strs(&b, nodes[1], &list), BIND_TYPE_ERROR);
     assert_int_equal(bind_read_str_map(&b, nodes[2], "", &map), BIND_OK);
     assert_int_equal(bind_read_str_map(&b, nodes[3], "", &map), BIND_TYPE_ERROR);
+    assert_true(!str_map_has(&(struct str_map){ 0 }, STR_EMPTY) && !str_map_get(&(struct str_map){ 0 }, STR_EMPTY).n);
     assert_true(str_map_has(&map, STR("a")) && !str_map_has(&map, STR("b")) && str_map_get(&map, STR("b")).n == 0);
     done(&f);
 }

@@ -31,6 +31,7 @@ static void prints(struct str text, const char *want)
 static void quotes_are_go_yamls(void **state)
 {
     (void)state;
+    yaml_emitter_free(NULL);
     prints(STR("plain text"), "k: plain text\n");
     prints(STR(""), "k: \"\"\n");
     prints(STR("true"), "k: \"true\"\n");
