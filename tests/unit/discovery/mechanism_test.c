@@ -570,9 +570,13 @@ static void env(void)
         w.environ[i - 1] = scenario_word(i).p;
 }
 
+/* let NAME TEXT [--times=1] */
 static void let(void)
 {
-    scenario_alias(scenario_word(1), scenario_word(2));
+    struct buf text = { 0 };
+    for (int64_t i = scenario_number("times", 1); i > 0; i--)
+        buf_str(&text, scenario_word(2));
+    scenario_alias(scenario_word(1), kept(&text));
 }
 
 static void metrics(void)

@@ -310,6 +310,39 @@ static void entries_of_maps_are_sorted_by_their_bytes(void **state)
     done(&f);
 }
 
+/* Can one become the other by so many letters added, left out, changed, or swapped with their neighbour? */
+static bool is_within(struct str a, struct str b, size_t edits)
+{
+    if (a.n && b.n && a.p[0] == b.p[0])
+        return is_within(str_from(a, 1), str_from(b, 1), edits);
+    if (a.n == 0 || b.n == 0 || edits == 0)
+        return a.n + b.n <= edits;
+    bool swapped = a.n > 1 && b.n > 1 && a.p[0] == b.p[1] && a.p[1] == b.p[0];
+    return is_within(str_from(a, 1), b, edits - 1) || is_within(a, str_from(b, 1), edits - 1) ||
+           is_within(str_from(a, 1), str_from(b, 1), edits - 1) ||
+           (swapped && is_within(str_from(a, 2), str_from(b, 2), edits - 1));
+}
+
+static void every_key_within_two_edits_gets_the_hint_and_no_other(void **state)
+{
+    struct fixture f;
+    (void)state;
+    assert_true(bind(&f, ""));
+    struct binding b = { .arena = &f.arena, .notices = &f.notices };
+    for (unsigned number = 1; number <= 4 + 16 + 64 + 256 + 1024 + 4096; number++) {
+        char letters[6];
+        struct yaml_node key = { .kind = YAML_STRING, .text = { letters, 0 } };
+        for (unsigned rest = number; rest; rest = (rest - 1) / 4)
+            letters[key.text.n++] = "iner"[(rest - 1) % 4];
+        const struct yaml_node map = { .kind = YAML_MAPPING, .n = 1, .pairs = &(struct yaml_pair){ &key, &key, 0 } };
+        f.notices.n = 0;
+        bool known = bind_read_object(&b, &small_bind, &map, &f.thing.inlined) == BIND_OK;
+        if (f.notices.n != (!known && is_within(key.text, STR("inner"), 2)))
+            fail_msg("%.*s", STR_ARG(key.text));
+    }
+    done(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -324,6 +357,7 @@ int main(void)
         cmocka_unit_test(past_the_errors_that_are_kept_objects_with_errors_still_are_not_checked),
         cmocka_unit_test(hooks_are_told_of_errors_in_elements),
         cmocka_unit_test(entries_of_maps_are_sorted_by_their_bytes),
+        cmocka_unit_test(every_key_within_two_edits_gets_the_hint_and_no_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
