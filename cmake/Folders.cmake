@@ -61,6 +61,8 @@ set(TEST_LIBS_http tocsin_model) # what tests/lib/scenario.c reads durations and
 # configurations as users write them, so those tests link the reader of files too.
 set(TEST_LIBS_dispatch tocsin_config)
 set(TEST_LIBS_scrape tocsin_config)
+set(TEST_LIBS_regex tocsin_model) # as the next, for tests/lib/scenario.c
+set(TEST_LIBS_yaml tocsin_model)
 set(UNIT_FOLDERS ${ALL_FOLDERS})
 if(TOCSIN_FUZZ)
   set(UNIT_FOLDERS "")
