@@ -330,6 +330,8 @@ static void bounds_of(struct eval *ev, const struct promql_node *n, const struct
     }
     for (size_t i = 0; promql_child(n, i); i++)
         bounds_of(ev, promql_child(n, i), f, b);
+    if (call_is(n, "info")) /* its own selector looks back further than a short range does */
+        b->mint -= ev->lookback;
 }
 
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint, int64_t *maxt)
