@@ -219,13 +219,7 @@ static bool run_matrix(struct finish *z, const struct promql_node *n)
 {
     int64_t r = place_time(z->f, range_place(n), 0);
     struct raw raw = { z, n, r - range_length(n), r };
-    if (!range_each(z->ev, z->f, n, raw_one, &raw))
-        return false;
-    mem_sort(z->r->series, z->r->n, sizeof *z->r->series, series_order);
-    for (size_t i = 1; i < z->r->n; i++)
-        if (labels_eq(z->r->series[i - 1].labels, z->r->series[i].labels))
-            return eval_collision(z->ev);
-    return true;
+    return range_each(z->ev, z->f, n, raw_one, &raw) && sort_and_join(z);
 }
 
 static bool run_scalar(struct finish *z, const struct promql_node *root)
