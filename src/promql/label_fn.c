@@ -187,7 +187,7 @@ static bool sort_run(struct eval *ev, const struct frame *f, const struct promql
     struct vector vec = { 0 };
     if (!eval_collect(ev, f, n->u.call.args[0], &vec))
         return false;
-    if (ev->run->is_range)
+    if (f->n > 1 || (f == ev->query_frame && ev->run->start_ms != ev->run->end_ms))
         note_warning(ev, n->start, "sort is ineffective for range queries since results are always ordered by labels");
     size_t kept = 0;
     for (size_t k = 0; k < vec.n; k++) {
