@@ -10,10 +10,10 @@ static bool give(struct point *out, double v)
 }
 
 /* Floats only: windows of histograms alone give nothing, mixed ones an info. True: there are floats. */
-static bool floats_only(struct range_call *c, const struct window *w, uint32_t at)
+static bool floats_only(struct range_call *c, const struct window *w)
 {
     if (w->n && w->hn)
-        note_info(c->ev, at, "ignored histograms in a range containing both floats and histograms%.*s",
+        note_info(c->ev, range_arg_at(c, 0), "ignored histograms in a range containing both floats and histograms%.*s",
                   STR_ARG(note_metric(c->ev, c->metric)));
     return w->n > 0;
 }
@@ -83,7 +83,7 @@ static bool present_eval(struct range_call *c, const struct window *w, struct po
 
 static bool extreme(struct range_call *c, const struct window *w, bool want_max, bool want_time, struct point *out)
 {
-    if (!floats_only(c, w, range_arg_at(c, 0)))
+    if (!floats_only(c, w))
         return true;
     size_t best = 0;
     for (size_t i = 1; i < w->n; i++) {
@@ -221,17 +221,17 @@ static double variance(const struct window *w)
 }
 static bool stddev_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    return !floats_only(c, w, range_arg_at(c, 0)) || give(out, sqrt(variance(w)));
+    return !floats_only(c, w) || give(out, sqrt(variance(w)));
 }
 static bool stdvar_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    return !floats_only(c, w, range_arg_at(c, 0)) || give(out, variance(w));
+    return !floats_only(c, w) || give(out, variance(w));
 }
 
 static bool quantile_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     double q = c->params[0][c->step];
-    if (!floats_only(c, w, range_arg_at(c, 1)))
+    if (!floats_only(c, w))
         return true;
     note_bad_quantile(c->ev, range_arg_at(c, 0), q);
     double *v = range_scratch(c, w->n);
@@ -243,7 +243,7 @@ static bool quantile_eval(struct range_call *c, const struct window *w, struct p
 
 static bool mad_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    if (!floats_only(c, w, range_arg_at(c, 0)))
+    if (!floats_only(c, w))
         return true;
     double *v = range_scratch(c, w->n);
     if (!v)
@@ -339,7 +339,7 @@ static void regression(const struct window *w, int64_t origin, double *slope, do
 static bool deriv_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     double slope, intercept;
-    if (!floats_only(c, w, range_arg_at(c, 0)) || w->n < 2)
+    if (!floats_only(c, w) || w->n < 2)
         return true;
     regression(w, w->t[0], &slope, &intercept);
     return give(out, slope);
@@ -347,7 +347,7 @@ static bool deriv_eval(struct range_call *c, const struct window *w, struct poin
 static bool predict_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     double slope, intercept;
-    if (!floats_only(c, w, range_arg_at(c, 0)) || w->n < 2)
+    if (!floats_only(c, w) || w->n < 2)
         return true;
     regression(w, w->now, &slope, &intercept);
     return give(out, slope * c->params[1][c->step] + intercept);
@@ -360,7 +360,7 @@ static bool smoothing_eval(struct range_call *c, const struct window *w, struct 
         return eval_fail(c->ev, "invalid smoothing factor. Expected: 0 < sf < 1, got: %f", sf);
     if (!(tf > 0 && tf < 1))
         return eval_fail(c->ev, "invalid trend factor. Expected: 0 < tf < 1, got: %f", tf);
-    if (!floats_only(c, w, range_arg_at(c, 0)) || w->n < 2)
+    if (!floats_only(c, w) || w->n < 2)
         return true;
     double s0 = 0, s1 = w->v[0], b = w->v[1] - w->v[0];
     for (size_t i = 1; i < w->n; i++) {
