@@ -171,10 +171,6 @@ static bool histogram_rate(struct range_call *c, const struct window *w, bool co
 
 bool extended_rate(struct range_call *c, const struct window *w, bool counter, bool rate, struct point *out)
 {
-    if (w->n && w->hn) {
-        note_mixed_types(c->ev, range_arg_at(c, 0), c->metric);
-        return true;
-    }
     return w->hn ? histogram_rate(c, w, counter, rate, out) : float_rate(c, w, counter, rate, out);
 }
 

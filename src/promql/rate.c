@@ -328,13 +328,10 @@ static size_t delta_all(struct range_call *c)
 
 static bool extrapolated(struct range_call *c, const struct window *w, bool is_counter, bool is_rate, struct point *out)
 {
-    if (c->place->anchored || c->place->smoothed)
-        return extended_rate(c, w, is_counter, is_rate, out);
+    bool extended = c->place->anchored || c->place->smoothed;
     if (w->n && w->hn)
         return mix_warning(c);
-    if (w->hn)
-        return histogram_rate(c, w, is_counter, is_rate, out);
-    if (!float_rate(c, w, is_counter, is_rate, out))
+    if (!(extended ? extended_rate : w->hn ? histogram_rate : float_rate)(c, w, is_counter, is_rate, out))
         return false;
     if (is_counter && out->kind == CELL_FLOAT)
         counter_name_info(c);
