@@ -27,7 +27,7 @@ static bool duration_value(struct eval *ev, const struct promql_node *n, double 
     case DUR_NEG: *v = -l; return true;
     case DUR_POS:
     case DUR_PAREN: *v = l; return true;
-    case DUR_STEP: *v = run->start_ms == run->end_ms ? 0 : (double)run->step_ms / 1000; return true;
+    case DUR_STEP: *v = (double)run->step_ms / 1000; return true;
     case DUR_RANGE: *v = (double)(run->end_ms - run->start_ms) / 1000; return true;
     case DUR_MIN: *v = math_min(l, r); return true;
     case DUR_MAX: *v = math_max(l, r); return true;
