@@ -150,7 +150,7 @@ static struct group *group_of(struct folding *z, const struct column *c)
     return *seen = (g = group_find(z, c)) ? g : group_make(z, c, grouping_labels(z, c->labels));
 }
 
-static bool fold_histogram(struct folding *z, struct group *g, size_t i, const struct float_histogram *h)
+static bool fold_histogram(struct folding *z, struct group *g, size_t i, const struct column *c)
 {
     struct eval *ev = z->ev;
     if (z->op == AGG_COUNT || z->op == AGG_GROUP) {
@@ -160,7 +160,10 @@ static bool fold_histogram(struct folding *z, struct group *g, size_t i, const s
             return false;
         if (!g->totals[i])
             g->totals[i] = ARENA_NEW(ev->a, struct histogram_total);
-        histogram_total_add(ev, g->totals[i], h, z->op == AGG_AVG);
+        bool failed = g->totals[i]->failed;
+        histogram_total_add(ev, g->totals[i], c->h[i], z->op == AGG_AVG);
+        if (g->totals[i]->failed != failed)
+            note_mixed_schemas(ev, z->node->u.aggregate.expr->start, metric_name(c->labels));
     } else {
         z->histograms_ignored = true;
         return true;
@@ -289,7 +292,7 @@ static bool fold_one(void *arg, struct column *c)
     if (!g)
         return false;
     for (size_t i = 0; c->h && i < n; i++)
-        if (c->kind[i] == CELL_HISTOGRAM && !fold_histogram(z, g, i, c->h[i]))
+        if (c->kind[i] == CELL_HISTOGRAM && !fold_histogram(z, g, i, c))
             return false;
     if (z->op == AGG_SUM)
         fold_sum(g, c, n);
@@ -344,10 +347,8 @@ static bool finish_histogram(struct folding *z, struct group *g, size_t i, struc
         note_warning(ev, at, "encountered a mix of histograms and floats for aggregation");
         return true;
     }
-    if (t->failed) {
-        note_mixed_schemas(ev, at, STR_EMPTY);
+    if (t->failed)
         return true;
-    }
     if (t->seen_reset && t->seen_no_reset)
         note_warning(ev, at, "conflicting counter resets during histogram aggregation");
     if (t->reconciled)
