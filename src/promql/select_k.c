@@ -120,7 +120,7 @@ static bool check_k(struct eval *ev, const double *k, size_t n, bool *empty)
         if (k[i] > -9223372036854775808.0 && k[i] < 9223372036854774784.0)
             continue;
         struct buf b = { 0 };
-        num_write_f64(&b, k[i], 'f', 6);
+        num_write_f64(&b, k[i], 'g', -1);
         return eval_fail(ev, "Scalar value %s %s int64", arena_str_take(ev->a, &b).p, k[i] < 0 ? "underflows" : "overflows");
     }
     return true;
