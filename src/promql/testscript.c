@@ -688,13 +688,13 @@ static void run_query(struct script *s, struct str query, int64_t from, int64_t 
     promql_expr_free(e);
 }
 
-/* Puts @ t on everything that may have it. */
+/* Puts @ t on everything that may have it, also in the place of start() and end(). */
 static void pin(struct promql_node *n, int64_t t)
 {
     struct promql_place *p = n->kind == NODE_SELECTOR   ? &n->u.selector.place
                              : n->kind == NODE_SUBQUERY ? &n->u.subquery.place
                                                         : NULL;
-    if (p && p->at == AT_NONE) {
+    if (p && p->at != AT_TIME) {
         p->at = AT_TIME;
         p->at_ms = t;
     }
