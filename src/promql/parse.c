@@ -141,9 +141,7 @@ static bool parse_grouping(struct parser *p, struct str_list *out)
             name = promql_unquote(p->a, t->text);
             if (!label_name_is_utf8(name))
                 return parse_fail(p, t->start, "invalid label name for grouping: \"%.*s\"", STR_ARG(name));
-        } else if (t->kind == T_METRIC_IDENTIFIER) {
-            return parse_fail(p, t->start, "invalid label name for grouping: \"%.*s\"", STR_ARG(name));
-        } else if (t->kind != T_IDENTIFIER && (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
+        } else if (t->kind != T_IDENTIFIER && t->kind != T_METRIC_IDENTIFIER && (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
             return parse_unexpected(p, "grouping opts", "label");
         }
         parse_next(p);
@@ -613,9 +611,7 @@ const struct binary_row *parse_binary_row(enum token_kind k)
 static bool parse_fill(struct parser *p, double *v)
 {
     parse_next(p);
-    if (!parse_take(p, T_LPAREN))
-        return parse_unexpected(p, "fill value", "\"(\"");
-    return parse_signed(p, "fill value", "number", v) && (parse_take(p, T_RPAREN) || parse_unexpected(p, "fill value", "\")\""));
+    return (parse_take(p, T_LPAREN) && parse_signed(p, NULL, NULL, v) && parse_take(p, T_RPAREN)) || parse_unexpected(p, NULL, NULL);
 }
 
 static bool parse_fills(struct parser *p, struct promql_matching *m)
