@@ -28,7 +28,7 @@ static struct promql_node *dur_call(struct parser *p)
     if (ok && two)
         ok = (n->u.duration.l = parse_dur(p, 0)) && parse_take(p, T_COMMA) && (n->u.duration.r = parse_dur(p, 0));
     if (!ok || !parse_take(p, T_RPAREN))
-        return parse_unexpected(p, "duration expression", NULL);
+        return parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
     return parse_close(p, n, NULL);
 }
 
@@ -44,7 +44,7 @@ static struct promql_node *dur_paren(struct parser *p)
     if (!n || !(n->u.duration.l = parse_dur(p, 0)))
         return NULL;
     if (!parse_take(p, T_RPAREN))
-        return parse_unexpected(p, "duration expression", "\")\"");
+        return parse_unexpected(p, "subquery or range selector", "number, duration, step(), or range()");
     return parse_close(p, n, NULL);
 }
 
@@ -94,13 +94,13 @@ static struct promql_node *dur_operations(struct parser *p, struct promql_node *
         if (!row || row->op > OP_POW || row->level < min_level) /* arithmetic only, and no atan2 */
             break;
         enum promql_op op = row->op;
-        parse_next(p);
+        uint32_t at = parse_next(p)->start;
         struct promql_node *r = parse_dur(p, row->right ? row->level : row->level + 1);
         struct promql_node *out = r ? dur_node(p, DUR_OP, n->start) : NULL;
         if (!out)
             return NULL;
         if (r->kind == NODE_NUMBER && r->u.number.value == 0 && (op == OP_DIV || op == OP_MOD))
-            return parse_fail(p, r->start, op == OP_DIV ? "division by zero" : "modulo by zero");
+            return parse_fail(p, at, op == OP_DIV ? "division by zero" : "modulo by zero");
         out->u.duration.op = op;
         out->u.duration.l = n;
         out->u.duration.r = r;

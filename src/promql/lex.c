@@ -98,7 +98,7 @@ static bool PRINTF_LIKE(2, 3) fail(struct lexer *l, const char *fmt, ...)
 static struct str quoted_rune(struct lexer *l, size_t at)
 {
     if (at >= l->text.n)
-        return STR("'\\ufffd'"); /* upstream's end marker is no valid rune */
+        return STR("'\xef\xbf\xbd'"); /* upstream's end marker is no valid rune */
     struct buf b = { 0 };
     go_quote_rune(&b, str_from(l->text, at));
     return arena_str_take(l->a, &b);
@@ -316,10 +316,10 @@ static bool lex_arithmetic(struct lexer *l, int c)
         one(l, T_LPAREN);
         return true;
     case ')':
-        one(l, T_RPAREN); /* upstream has emitted it when it complains */
-        if (--l->parens < 0)
-            fail(l, "unexpected right parenthesis ')'");
-        return true;
+        if (--l->parens >= 0)
+            return one(l, T_RPAREN), true;
+        l->start = ++l->pos; /* upstream points behind it */
+        return !fail(l, "unexpected right parenthesis ')'");
     default: return false;
     }
 }

@@ -68,7 +68,7 @@ static void errors_say_where(void **state)
     fails_with("sum(x", ALL, "1:6: parse error: unclosed left parenthesis");
     fails_with("rate(x)", ALL, "1:6: parse error: expected type range vector in call to function \"rate\", got instant vector");
     fails_with("\n  nosuch(x)", ALL, "2:3: parse error: unknown function with name \"nosuch\"");
-    fails_with("x[1/0]", ALL, "1:5: parse error: division by zero");
+    fails_with("x[1/0]", ALL, "1:4: parse error: division by zero");
 }
 static void features_open_what_they_name(void **state)
 {
