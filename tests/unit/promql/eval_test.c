@@ -375,6 +375,94 @@ static void anchored_and_smoothed_ranges_see_resets(void **state)
            "eval instant at 6m h smoothed\n  h {{count:4 sum:4 buckets:[4]}}\n\n");
 }
 
+/* A series `x` with the label `l` of so many bytes. */
+static const char *refusal_over_label(const char *query, size_t bytes)
+{
+    static struct err err;
+    struct storage *st = memory_storage_new();
+    struct appender *ap;
+    struct promql_result *r;
+    struct buf value = { 0 };
+    buf_fill(&value, 'v', bytes);
+    const struct label v[] = { { STR("__name__"), STR("x") }, { STR("l"), buf_view(&value) } };
+    assert_true(storage_appender(st, NULL, &ap, &err));
+    assert_int_equal(append_sample(ap, &(series_ref){ 0 }, &(struct labels){ v, 2 }, 0, 1), APPEND_OK);
+    assert_true(append_commit(ap, &err));
+    struct promql_expr *e = promql_parse(str_c(query), 0, &err);
+    bool ok = promql_run(e, &(struct promql_run){ .storage = st }, &r, &err);
+    promql_result_free(r);
+    promql_expr_free(e);
+    memory_storage_free(st);
+    buf_deinit(&value);
+    return ok ? "" : err.text;
+}
+
+static void labels_that_are_made_or_searched_are_bounded(void **state)
+{
+    (void)state;
+    assert_string_equal(refusal_over_label("label_join(x, 'l', '--', 'l', 'l', 'l', 'l')", 4 << 20),
+                        "a label value needs more than 16777216 bytes");
+    assert_string_equal(refusal_over_label("label_replace(x, 'l', '', 'l', '(a|bc){500}')", 1 << 20),
+                        "a label value of 1048576 bytes is too long for the regular expression of label_replace()");
+}
+
+/* More groups than the aggregation remembers by address, with labels that share their texts as those of a real store do. */
+static void series_find_their_groups_whatever_their_shapes(void **state)
+{
+    static const char *const queries[] = {
+        "sum by (i) (x or label_replace(x, 'k', 'v', '', ''))",
+        "sum without (k) (x or label_replace(x, 'k', 'v', '', ''))",
+        "sum by (i) (label_replace(x, 'a', 'v', '', '') or label_replace(x, 'k', 'v', '', ''))",
+    };
+    struct storage *st = filled(300, 2);
+    (void)state;
+    for (size_t q = 0; q < ARRAY_LEN(queries); q++) {
+        struct err err = { 0 };
+        struct promql_expr *e = promql_parse(str_c(queries[q]), 0, &err);
+        struct promql_result *r = run_over(st, e, 1000, 1000, 1000);
+        assert_int_equal(r->n, 300);
+        for (size_t i = 0; i < r->n; i++)
+            assert_true(r->series[i].labels.n == 1 && r->series[i].v[0] == 2);
+        promql_result_free(r);
+        promql_expr_free(e);
+    }
+    memory_storage_free(st);
+}
+
+static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
+{
+    struct storage *st = filled(1, 1);
+    struct promql_budget b = { .max_bytes = PROMQL_MEMORY_MAX };
+    struct promql_result *r;
+    struct err err = { 0 };
+    struct promql_expr *e = promql_parse(STR("x"), 0, &err);
+    (void)state;
+    assert_true(promql_run(e, &(struct promql_run){ .storage = st, .is_range = true, .budget = &b }, &r, &err));
+    assert_true(r->n == 1 && r->stats.steps_count == 1 && !r->stats.per_step);
+    assert_true(r->booked_bytes >= r->arena.used_bytes && r->booked_bytes == b.used_bytes);
+    assert_true(r->stats.eval_s >= r->stats.inner_s && r->stats.eval_s >= r->stats.prepare_s);
+    promql_result_free(r);
+    assert_int_equal(b.used_bytes, 0);
+    promql_expr_free(e);
+    memory_storage_free(st);
+}
+
+static void an_evaluation_has_at_most_64_expectations(void **state)
+{
+    struct buf text = { 0 }, report = { 0 };
+    struct testscript_counts counts = { 0 };
+    struct err err = { 0 };
+    (void)state;
+    buf_c(&text, "eval instant at 0 (\n");
+    for (int i = 0; i < 64; i++)
+        buf_c(&text, "expect fail\n");
+    script(text.p);
+    buf_c(&text, "expect fail\n");
+    assert_false(testscript_run(buf_view(&text), &report, &counts, &err));
+    assert_string_equal(err.text, "line 66: more than 64 expectations");
+    buf_deinit(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -390,6 +478,10 @@ int main(void)
         cmocka_unit_test(limits_end_queries),               cmocka_unit_test(each_step_of_a_range_is_what_it_is_alone),
         cmocka_unit_test(quantiles_need_no_order),          cmocka_unit_test(falls_and_nans_are_found_wherever_they_are),
         cmocka_unit_test(anchored_and_smoothed_ranges_see_resets),
+        cmocka_unit_test(labels_that_are_made_or_searched_are_bounded),
+        cmocka_unit_test(series_find_their_groups_whatever_their_shapes),
+        cmocka_unit_test(a_result_keeps_its_memory_booked_and_tells_its_times),
+        cmocka_unit_test(an_evaluation_has_at_most_64_expectations),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

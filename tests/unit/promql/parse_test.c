@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "promql/promql.h"
+#include "regex/effort.h"
 
 #define ALL (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
 
@@ -145,6 +146,92 @@ static void durations_are_shown_with_their_expressions(void **state)
     }
 }
 
+/* head, so many times `before`, middle, as many times `behind`, tail. NULL: it is taken; else the error. */
+static const char *refusal_of_repeated(const char *const parts[5], size_t times)
+{
+    static struct err err;
+    struct buf b = { 0 };
+    for (size_t part = 0; part < 5; part++)
+        for (size_t i = 0; i < (part % 2 ? times : 1); i++)
+            buf_c(&b, parts[part]);
+    struct promql_expr *e = promql_parse(buf_view(&b), ALL, &err);
+    const char *text = e ? NULL : err.text;
+    promql_expr_free(e);
+    buf_deinit(&b);
+    return text;
+}
+
+static void each_bound_takes_its_last_and_refuses_the_next(void **state)
+{
+#define TOO_DEEP "expression is nested too deeply, more than 1000 levels"
+    static const struct {
+        const char *parts[5];
+        size_t most;
+        const char *refusal;
+    } rows[] = {
+        { { "", "(", "x", ")", "" }, PROMQL_DEPTH_MAX - 1, "1:1001: parse error: " TOO_DEEP },
+        { { "", "x+", "x", "", "" }, PROMQL_DEPTH_MAX - 1, "1:1: parse error: " TOO_DEEP },
+        { { "x[", "(", "1", ")", "]" }, PROMQL_DEPTH_MAX - 2, "1:1002: parse error: " TOO_DEEP },
+        { { "x[", "1+", "1", "", "]" }, PROMQL_DEPTH_MAX - 1, "1:3: parse error: " TOO_DEEP },
+        { { "sort_by_label(x", ",``", ")", "", "" }, 1023, "1:3086: parse error: more than 1024 arguments" },
+        { { "x", "        ", "       ", "", "" }, PROMQL_TEXT_MAX / 8 - 1, "query is too long: 1048584 bytes, at most 1048576" },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_null(refusal_of_repeated(rows[i].parts, rows[i].most));
+        assert_string_equal(refusal_of_repeated(rows[i].parts, rows[i].most + 1), rows[i].refusal);
+    }
+}
+
+static void a_selector_or_a_metric_that_is_too_long_is_refused(void **state)
+{
+    struct buf b = { 0 };
+    struct err err = { 0 };
+    (void)state;
+    buf_fill(&b, 'x', PROMQL_TEXT_MAX + 1);
+    assert_false(promql_parse_selector(NULL, buf_view(&b), &(struct matchers){ 0 }, &err));
+    assert_false(promql_parse_metric(NULL, buf_view(&b), &(struct labels){ 0 }, &err));
+    assert_int_equal(err.code, ERR_LIMIT);
+    buf_deinit(&b);
+}
+
+static void regular_expressions_of_several_queries_are_bounded_together(void **state)
+{
+    struct err err = { 0 };
+    size_t effort = 0;
+    (void)state;
+    promql_expr_free(promql_parse_within(STR("x{a=~`\\pL+c`}"), 0, &effort, &err));
+    const size_t once = effort;
+    assert_null(promql_parse_within(STR("x{a=~`\\pL+c`} +"), 0, &effort, &err));
+    assert_true(once > 0 && effort == 2 * once);
+    effort = REGEX_EFFORT_MAX;
+    assert_null(promql_parse_within(STR("label_replace(x, ``, ``, ``, `\\pL+c`)"), 0, &effort, &err));
+    assert_int_equal(err.column, 30);
+}
+
+static void bytes_that_are_no_text_are_refused(void **state)
+{
+    (void)state;
+    fails_with("\"\x80\"", ALL, "1:1: parse error: invalid UTF-8 rune");
+    fails_with("`a\xc3`", ALL, "1:1: parse error: invalid UTF-8 rune");
+    prints_as("\"\x7f\xef\xbf\xbd\"", "\"\\x7f\xef\xbf\xbd\"");
+}
+
+static void more_than_64_matchers_are_printed_in_their_own_order(void **state)
+{
+    (void)state;
+    for (int count = 64; count <= 65; count++) {
+        struct buf given = { 0 }, sorted = { 0 };
+        for (int i = 0; i < count; i++) {
+            buf_printf(&given, "%cl%02d=\"v\"%s", i ? ',' : '{', count - 1 - i, i == count - 1 ? "}" : "");
+            buf_printf(&sorted, "%cl%02d=\"v\"%s", i ? ',' : '{', i, i == count - 1 ? "}" : "");
+        }
+        prints_as(given.p, count == 64 ? sorted.p : given.p);
+        buf_deinit(&given);
+        buf_deinit(&sorted);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -153,6 +240,11 @@ int main(void)
         cmocka_unit_test(numbers_have_their_forms),     cmocka_unit_test(errors_say_where),
         cmocka_unit_test(features_open_what_they_name), cmocka_unit_test(depth_is_bounded),
         cmocka_unit_test(durations_are_shown_with_their_expressions),
+        cmocka_unit_test(each_bound_takes_its_last_and_refuses_the_next),
+        cmocka_unit_test(a_selector_or_a_metric_that_is_too_long_is_refused),
+        cmocka_unit_test(regular_expressions_of_several_queries_are_bounded_together),
+        cmocka_unit_test(bytes_that_are_no_text_are_refused),
+        cmocka_unit_test(more_than_64_matchers_are_printed_in_their_own_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -231,6 +231,40 @@ static void exemplars_are_those_of_the_range_and_of_any_set(void **state)
     assert_false(querier_metadata(cut(f, 0, 9), *labels(f, "a9"), &about));
 }
 
+static void what_is_kept_is_a_copy(void **state)
+{
+    struct fixture *f = *state;
+    char text[] = "abc";
+    struct label trace = { STR("t"), { text, 3 } };
+    struct exemplar_series *with;
+    struct series_metadata about;
+    size_t n;
+    series_ref ref = 0;
+    put(f, "a1", 1, 1);
+    assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1, &(struct int_histogram){ .hint = RESET_GAUGE }, NULL), APPEND_OK);
+    assert_int_equal(append_exemplar(f->a, ref, &(struct exemplar){ { &trace, 1 }, 7, 1, true }), APPEND_OK);
+    assert_int_equal(append_metadata(f->a, ref, &(struct series_metadata){ SERIES_GAUGE, { text, 1 }, { text, 2 } }), APPEND_OK);
+    next_batch(f, true);
+    text[0] = 'x';
+    assert_string_equal(read_all(f, 1, 1, 0), "a1 1@1, a2 h3@1");
+    assert_true(querier_exemplars(cut(f, 1, 1), &(struct matchers){ 0 }, 1, &with, &n, &f->err));
+    assert_true(n == 1 && with->v->value == 7 && str_eq(with->v->labels.v->value, STR("abc")));
+    assert_true(querier_metadata(cut(f, 1, 1), *labels(f, "a2"), &about));
+    assert_true(about.type == SERIES_GAUGE && str_eq(about.unit, STR("a")) && str_eq(about.help, STR("ab")));
+}
+
+static void labels_do_not_run_into_each_other(void **state)
+{
+    struct fixture *f = *state;
+    const struct label v[] = { { STR("a"), STR("b") }, { STR("cd"), STR("e") }, { STR("a"), STR("bc") }, { STR("d"), STR("e") },
+                               { STR("ab"), STR("c") }, { STR("d"), STR("e") } };
+    for (size_t i = 0; i < ARRAY_LEN(v) / 2; i++) {
+        series_ref ref = 0;
+        assert_int_equal(append_sample(f->a, &ref, &(struct labels){ v + 2 * i, 2 }, 0, 0), APPEND_OK);
+        assert_int_equal(ref, i + 1);
+    }
+}
+
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -242,6 +276,8 @@ int main(void)
         CLAIM(a_histogram_is_no_reset_only_where_it_goes_on_from_the_last),
         CLAIM(series_and_labels_are_sorted_and_limited),
         CLAIM(exemplars_are_those_of_the_range_and_of_any_set),
+        CLAIM(what_is_kept_is_a_copy),
+        CLAIM(labels_do_not_run_into_each_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

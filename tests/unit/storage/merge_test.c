@@ -185,6 +185,7 @@ static void runs_join_in_order_of_time(void **state)
             if (is_histogram[t]) {
                 assert_true(hn < c.hn && c.ht[hn] == t && (int)c.h[hn]->count == from[t]);
                 assert_true(last == 0 || last == from[t] || c.h[hn]->hint == RESET_UNKNOWN);
+                assert_true((last != 0 && last != FIRST) || from[t] != FIRST || c.h[hn]->hint == RESET_NO);
                 hn++;
             } else {
                 assert_true(n < c.n && c.t[n] == t && (int)c.v[n] == from[t]);
@@ -575,6 +576,50 @@ static void any_sources_give_together_what_the_model_says(void **state)
     }
 }
 
+static void sets_and_series_are_merged_without_a_querier(void **state)
+{
+    struct fixture *f = *state;
+    struct series_set *sets[2];
+    struct series *s[2];
+    struct columns c = { 0 };
+    struct err err = { 0 };
+    put(f->st[0], "a", 1, 1), put(f->st[1], "a", 1, 2), put(f->st[1], "a", 2, 3);
+    put(f->st[0], "b", 2, 4), put(f->st[1], "b", 3, 5);
+    for (size_t i = 0; i < 2; i++) {
+        struct querier *q;
+        assert_true(storage_querier(f->st[i], &f->arena, 0, 9, &q, &err));
+        assert_ptr_equal(merge_querier(&f->arena, &(struct merge_source){ .querier = q }, 1, 0, 9), q);
+        assert_true(querier_select(q, &(struct matchers){ 0 }, NULL, &sets[i], &err));
+    }
+    assert_ptr_equal(merge_series_sets(&f->arena, sets, 1), sets[0]);
+    struct series_set *both = merge_series_sets(&f->arena, sets, 2);
+    assert_true(series_set_next(both, &s[0], &err) && series_set_next(both, &s[1], &err));
+    assert_ptr_equal(merge_series(&f->arena, s, 1), s[0]);
+    assert_true(series_read(merge_series(&f->arena, s, 2), 0, 9, &c, &err));
+    assert_true(c.n == 3 && c.v[0] == 1 && c.v[1] == 3 && c.v[2] == 5);
+    assert_false(series_chunks(s[0], 0, 9, note_chunk, NULL, &err));
+    columns_deinit(&c);
+}
+
+static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
+{
+    struct fixture *f = *state;
+    const struct label name = { STR("__name__"), STR("a") };
+    const struct exemplar given[] = { { .t = 1, .value = 1 }, { .t = 1, .value = 2 }, { .t = 1, .value = 2, .labels = { &name, 1 } } };
+    struct exemplar_series *with;
+    struct err err = { 0 };
+    size_t n;
+    for (size_t i = 0; i < ARRAY_LEN(given); i++) {
+        struct appender *a;
+        put(f->st[i], "a", 1, 1);
+        assert_true(storage_appender(f->st[i], NULL, &a, &err));
+        assert_int_equal(append_exemplar(a, append_find(a, &(struct labels){ &name, 1 }), &given[i]), APPEND_OK);
+        assert_true(append_commit(a, &err));
+    }
+    assert_true(querier_exemplars(all(f, 3, NULL), &(struct matchers){ 0 }, 1, &with, &n, &err));
+    assert_true(n == 1 && with->n == 3 && with->v[0].value == 1 && with->v[1].labels.n == 0 && with->v[2].labels.n == 1);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -588,6 +633,8 @@ int main(void)
         T(needed_source_that_fails_fails_the_select),
         T(memory_store_refuses_as_the_tsdb_does),
         T(any_sources_give_together_what_the_model_says),
+        T(sets_and_series_are_merged_without_a_querier),
+        T(exemplars_of_one_time_are_one_only_if_they_are_equal),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,141 @@
+/* Label sets as keys and as results, and the memory that columns are made of. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "promql/eval_int.h"
+
+static struct arena arena;
+static struct err err;
+
+static struct eval begin(size_t memory_max, struct promql_budget *budget)
+{
+    static struct promql_run run;
+    run.budget = budget;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    return (struct eval){ .run = &run, .a = &arena, .err = &err, .memory_max = memory_max };
+}
+
+static void a_key_has_an_end_behind_each_name_and_value(void **state)
+{
+    const struct label v[] = { { STR("__name__"), STR("x") }, { STR("ab"), STR("cde") }, { STR("f"), STR("g") } };
+    const struct labels ls = { v, ARRAY_LEN(v) };
+    const struct str_list names = { &v[2].name, 1 };
+    struct eval ev = begin(SIZE_MAX, NULL);
+    struct buf b = { 0 };
+    (void)state;
+    const struct str key = labels_bytes(&ev, ls);
+    assert_true(str_eq(key, STR("__name__\377x\377ab\377cde\377f\377g\377")));
+    assert_true(str_eq(labels_bytes_buf(&b, ls), key));
+    assert_string_equal(labels_project_bytes(&b, ls, &names, false).p, "ab\377cde\377");
+    assert_string_equal(labels_project_bytes(&b, ls, &names, true).p, "f\377g\377");
+    assert_string_equal(labels_bytes_buf(&b, (struct labels){ v + 1, 1 }).p, "ab\377cde\377");
+    buf_deinit(&b);
+    arena_deinit(&arena);
+}
+
+/* Label i is there if bit i is set. */
+static struct labels subset(const struct label *all, size_t count, unsigned bits)
+{
+    struct label *v = arena_alloc_array(&arena, count, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < count; i++)
+        if (bits >> i & 1)
+            v[n++] = all[i];
+    return (struct labels){ v, n };
+}
+
+static void any_label_is_set_or_dropped_in_any_set(void **state)
+{
+    const struct label all[] = { { STR("A"), STR("1") },        { STR("__name__"), STR("2") }, { STR("__other__"), STR("3") },
+                                 { STR("__type__"), STR("4") }, { STR("__unit__"), STR("5") }, { STR("a"), STR("6") } };
+    const unsigned of_the_name = 2 | 8 | 16;
+    const size_t n = ARRAY_LEN(all);
+    struct eval ev = begin(SIZE_MAX, NULL);
+    (void)state;
+    for (unsigned bits = 0; bits < 1u << n; bits++) {
+        const struct labels ls = subset(all, n, bits);
+        assert_true(labels_eq(labels_without_name(&ev, ls), subset(all, n, bits & ~of_the_name)));
+        assert_true(str_eq(metric_name(ls), bits & 2 ? STR("2") : STR_EMPTY));
+        for (size_t i = 0; i < n; i++) {
+            assert_true(labels_eq(labels_set(&ev, ls, all[i].name, all[i].value), subset(all, n, bits | 1u << i)));
+            assert_true(labels_eq(labels_drop(&ev, ls, all[i].name), subset(all, n, bits & ~(1u << i))));
+        }
+    }
+    arena_deinit(&arena);
+}
+
+static void memory_is_given_up_to_the_last_byte(void **state)
+{
+    struct eval ev = begin(160, NULL);
+    (void)state;
+    assert_non_null(eval_alloc(&ev, 4, 16));
+    assert_null(eval_alloc(&ev, 13, 8));
+    assert_string_equal(err.text, "query needs more than 160 bytes of memory");
+    assert_null(eval_alloc(&ev, SIZE_MAX, 8));
+    assert_non_null(eval_alloc(&ev, 12, 8));
+    assert_true(eval_poll(&ev));
+    assert_null(column_new(&ev, 1));
+    assert_false(eval_poll(&ev));
+    arena_deinit(&arena);
+}
+
+static void a_vector_keeps_its_columns_as_it_grows(void **state)
+{
+    struct column columns[100];
+    struct vector vec = { 0 };
+    struct eval ev = begin(SIZE_MAX, NULL);
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(columns); i++) {
+        assert_true(vector_add(&ev, &vec, &columns[i]));
+        assert_int_equal(vec.capacity, i < 16 ? 16 : i < 32 ? 32 : i < 64 ? 64 : 128);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(columns); i++)
+        assert_ptr_equal(vec.v[i], &columns[i]);
+    arena_deinit(&arena);
+}
+
+static void memory_is_booked_before_it_is_taken_with_a_mebibyte_in_advance(void **state)
+{
+    const size_t mib = 1 << 20;
+    struct promql_budget b = { .max_bytes = 30 * mib, .used_bytes = 10 * mib };
+    struct eval ev = begin(SIZE_MAX, &b);
+    (void)state;
+    assert_non_null(eval_alloc(&ev, 4, 16));
+    assert_true(ev.booked == mib + 64 && b.used_bytes == 11 * mib + 64);
+    assert_true(promql_budget_book(&b, &ev.booked, mib + 64, &err) && ev.booked == mib + 64);
+    assert_true(promql_budget_book(&b, &ev.booked, 19 * mib, &err) && b.used_bytes == 30 * mib);
+    promql_budget_keep(&b, &ev.booked, 21 * mib);
+    assert_true(ev.booked == 20 * mib && b.used_bytes == 30 * mib);
+    promql_budget_keep(&b, &ev.booked, 5 * mib);
+    assert_true(ev.booked == 5 * mib && b.used_bytes == 15 * mib);
+    assert_null(eval_alloc(&ev, 19 * mib - 63, 1));
+    assert_string_equal(err.text, "all queries together need more than 31457280 bytes of memory");
+    assert_int_equal(arena.used_bytes, 64);
+    arena_deinit(&arena);
+}
+
+static void a_small_query_is_booked_whatever_others_hold(void **state)
+{
+    (void)state;
+    for (size_t over = 0; over < 2; over++) {
+        struct promql_budget b = { .max_bytes = 1, .used_bytes = 1 };
+        assert_int_equal(promql_budget_book(&b, &(size_t){ 0 }, PROMQL_BUDGET_SMALL - (1 << 20) + over, &err), !over);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_key_has_an_end_behind_each_name_and_value),
+        cmocka_unit_test(any_label_is_set_or_dropped_in_any_set),
+        cmocka_unit_test(memory_is_given_up_to_the_last_byte),
+        cmocka_unit_test(a_vector_keeps_its_columns_as_it_grows),
+        cmocka_unit_test(memory_is_booked_before_it_is_taken_with_a_mebibyte_in_advance),
+        cmocka_unit_test(a_small_query_is_booked_whatever_others_hold),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,73 @@
+/* What each feature flag opens. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "promql/promql.h"
+
+static void note_if_on(void *arg, const char *category, struct str name, bool on)
+{
+    if (on)
+        buf_printf(arg, "%s.%.*s\n", category, STR_ARG(name));
+}
+
+static void a_flag_opens_its_own_words_and_no_others(void **state)
+{
+    static const char *const rows[][2] = {
+        { "promql-delayed-name-removal", " promql.delayed_name_removal" },
+        { "promql-extended-range-selectors", " promql.anchored promql.smoothed" },
+        { "promql-binop-fill-modifiers", " promql.fill promql.fill_left promql.fill_right" },
+        { "use-start-timestamps", "" },
+        { "type-and-unit-labels", " promql.type_and_unit_labels" },
+        { "promql-per-step-stats", " promql.per_step_stats" },
+    };
+    struct buf always = { 0 }, with = { 0 }, opened = { 0 };
+    (void)state;
+    promql_list_features(0, note_if_on, &always);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++, buf_reset(&with), buf_reset(&opened)) {
+        assert_int_not_equal(promql_feature(str_c(rows[i][0])), 0);
+        promql_list_features(promql_feature(str_c(rows[i][0])), note_if_on, &with);
+        for (struct str rest = buf_view(&with), line; rest.n && str_split(&rest, '\n', &line);)
+            if (!str_contains(buf_view(&always), str_of(line.p, line.n + 1)))
+                buf_printf(&opened, " %.*s", STR_ARG(line));
+        assert_string_equal(buf_view(&opened).p, rows[i][1]);
+    }
+    assert_int_equal(promql_feature(STR("promql")), 0);
+    buf_deinit(&always);
+    buf_deinit(&with);
+    buf_deinit(&opened);
+}
+
+static void all_operators_and_functions_are_listed_and_experiments_are_off(void **state)
+{
+    static const struct {
+        const char *line;
+        bool experimental;
+    } rows[] = {
+        { "promql.without\n", false },        { "promql_operators.!=\n", false },   { "promql_operators.unless\n", false },
+        { "promql_operators.limitk\n", true }, { "promql_functions.abs\n", false }, { "promql_functions.year\n", false },
+        { "promql_functions.info\n", true },
+    };
+    struct buf always = { 0 }, with = { 0 };
+    (void)state;
+    promql_list_features(0, note_if_on, &always);
+    promql_list_features(promql_feature(STR("promql-experimental-functions")), note_if_on, &with);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_int_equal(str_contains(buf_view(&always), str_c(rows[i].line)), !rows[i].experimental);
+        assert_true(str_contains(buf_view(&with), str_c(rows[i].line)));
+    }
+    buf_deinit(&always);
+    buf_deinit(&with);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_flag_opens_its_own_words_and_no_others),
+        cmocka_unit_test(all_operators_and_functions_are_listed_and_experiments_are_off),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,107 @@
+/* The engine's arithmetic at its edges. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "promql/eval_int.h"
+
+#include <float.h>
+#include <math.h>
+
+static void nearness_is_relative_but_at_zero(void **state)
+{
+    const struct {
+        double a, b, eps;
+        bool near;
+    } rows[] = {
+        { 3, 1, 0.5, false },
+        { 3, 1, 0.51, true },
+        { -300, -100, 0.51, true },
+        { 1, -1, 0.9, false },
+        { 0, 0, 0, true },
+        { 0, 1e-300, 2, false },
+        { 0, DBL_MIN / 2, 0.5, false },
+        { 0, DBL_MIN / 2, 0.51, true },
+        { DBL_MIN / 8, DBL_MIN / 4, 0.25, true },
+        { DBL_MIN / 8, DBL_MIN / 4, 0.125, false },
+        { DBL_MAX, DBL_MAX / 2, 0.4, false },
+        { DBL_MAX, DBL_MAX / 2, 0.6, true },
+        { F64_INF, F64_INF, 0.5, true },
+        { F64_INF, 1, 0.5, false },
+        { F64_NAN, F64_NAN, 0.5, true },
+        { F64_NAN, 1, 0.5, false },
+        { stale_nan(), stale_nan(), 0.5, true },
+        { stale_nan(), F64_NAN, 0.5, false },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_int_equal(math_almost_equal(rows[i].a, rows[i].b, rows[i].eps), rows[i].near);
+        assert_int_equal(math_almost_equal(rows[i].b, rows[i].a, rows[i].eps), rows[i].near);
+    }
+}
+
+static void an_infinity_beats_nan_and_zeros_have_an_order(void **state)
+{
+    const double ascending[] = { -F64_INF, -1, -0.0, 0.0, 0.5, F64_INF };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(ascending); i++) {
+        const double v = ascending[i];
+        for (size_t k = 0; k < ARRAY_LEN(ascending); k++) {
+            assert_int_equal(f64_bits(math_min(v, ascending[k])), f64_bits(ascending[i < k ? i : k]));
+            assert_int_equal(f64_bits(math_max(v, ascending[k])), f64_bits(ascending[i < k ? k : i]));
+        }
+        assert_true(v == -F64_INF ? math_min(v, F64_NAN) == v && math_min(F64_NAN, v) == v
+                                  : isnan(math_min(v, F64_NAN)) && isnan(math_min(F64_NAN, v)));
+        assert_true(v == F64_INF ? math_max(v, F64_NAN) == v && math_max(F64_NAN, v) == v
+                                 : isnan(math_max(v, F64_NAN)) && isnan(math_max(F64_NAN, v)));
+    }
+}
+
+/* Each of 0 to n - 1 once, so that the first, the middle and the last of what is left keep being small. */
+static void fill_against_pivots(double *v, size_t n)
+{
+    const size_t half = n / 2;
+    for (size_t i = 1; i <= half; i++) {
+        v[i - 1] = (double)(i % 2 ? i : half + i - 1) - 1;
+        v[half + i - 1] = (double)(2 * i) - 1;
+    }
+}
+
+static void no_order_of_values_misleads_a_quantile(void **state)
+{
+    enum { N = 512 };
+    double v[N];
+    (void)state;
+    assert_true(isnan(math_quantile(2, v, 0)));
+    for (double q = 0; q <= 1; q += 0.0625) {
+        fill_against_pivots(v, N);
+        assert_true(math_quantile(q, v, N) == q * (N - 1));
+        for (size_t i = 0; i < N; i++)
+            v[i] = (double)(i < N / 2 ? 2 * i : 2 * (N - i) - 1);
+        assert_true(math_quantile(q, v, N) == q * (N - 1));
+    }
+}
+
+static void an_average_keeps_what_was_compensated_when_its_sum_overflows(void **state)
+{
+    struct average a = { .k = { 0x1p1023, 24 }, .n = 3 };
+    (void)state;
+    average_add(&a, 0x1p1023);
+    assert_true(a.k.sum == 0x1p1022 && a.k.c == 6);
+    a = (struct average){ .k = { 8, 0.5 }, .n = 2, .running = true };
+    assert_true(average_value(&a) == 8.5);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(nearness_is_relative_but_at_zero),
+        cmocka_unit_test(an_infinity_beats_nan_and_zeros_have_an_order),
+        cmocka_unit_test(no_order_of_values_misleads_a_quantile),
+        cmocka_unit_test(an_average_keeps_what_was_compensated_when_its_sum_overflows),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,72 @@
+/* Annotations: one for each gist, and not without end. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "promql/eval_int.h"
+
+static struct arena arena;
+
+static struct eval begin(void)
+{
+    arena_init(&arena, ARENA_NO_LIMIT);
+    return (struct eval){ .a = &arena, .text = STR("ab\ncd") };
+}
+
+static void end(struct eval *ev)
+{
+    map_deinit(&ev->notes.by_gist);
+    arena_deinit(&arena);
+}
+
+static void ten_thousand_are_kept_and_those_still_move(void **state)
+{
+    struct eval ev = begin();
+    struct str_list warnings, infos;
+    (void)state;
+    for (int i = 0; i <= 10000; i++)
+        note_warning(&ev, 1, "%d", i);
+    note_info(&ev, 0, "one too many");
+    note_forced(&ev, 0, STR("x"), 1, 2, 3, 4);
+    note_warning(&ev, 4, "0");
+    notes_finish(&ev, true, &warnings);
+    notes_finish(&ev, false, &infos);
+    assert_true(warnings.n == 10000 && infos.n == 0);
+    assert_string_equal(warnings.v[0].p, "PromQL warning: 0 (2:2)");
+    assert_string_equal(warnings.v[9999].p, "PromQL warning: 9999 (1:2)");
+    end(&ev);
+}
+
+static void forced_buckets_are_told_by_their_extremes(void **state)
+{
+    struct eval ev = begin();
+    struct str_list infos;
+    (void)state;
+    note_forced(&ev, 0, STR("x"), 2, 3, 1, 0);
+    note_forced(&ev, 0, STR("x"), 1.25, 4.125, 1.26, -1001);
+    note_forced(&ev, 0, STR("x"), 2, 3, 1, 1999);
+    note_forced(&ev, 1, STR("x"), 2, 3, 1, 0);
+    note_forced(&ev, 3, STR("y"), 5, 6, 7, -1000000);
+    note_forced(&ev, 3, STR("z"), -6, -5, 7, 1001000);
+    notes_finish(&ev, false, &infos);
+    assert_int_equal(infos.n, 3);
+    assert_string_equal(strstr(infos.v[0].p, " for metric"), " for metric name \"x\", from buckets 1.25 to 4.125, with a max diff of 1.3, "
+                        "over 4 samples from 1969-12-31T23:59:58Z to 1970-01-01T00:00:01Z (1:2)");
+    assert_string_equal(strstr(infos.v[1].p, " for metric"), " for metric name \"y\", from buckets 5 to 6, with a max diff of 7, "
+                        "over 1 samples from 1969-12-31T23:43:20Z to 1969-12-31T23:43:20Z (2:1)");
+    assert_string_equal(strstr(infos.v[2].p, " for metric"), " for metric name \"z\", from buckets -6 to -5, with a max diff of 7, "
+                        "over 1 samples from 1970-01-01T00:16:41Z to 1970-01-01T00:16:41Z (2:1)");
+    end(&ev);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ten_thousand_are_kept_and_those_still_move),
+        cmocka_unit_test(forced_buckets_are_told_by_their_extremes),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

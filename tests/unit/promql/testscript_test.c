@@ -1,0 +1,68 @@
+/* Test scripts: what they load, and that they find and name whatever differs from what they expect. The verbs:
+ *
+ *     script                   the report, the counts, and the error that ended it
+ *     line TEXT [--first=N]    the series and samples of one line */
+#include "lib/scenario.h"
+
+#include "model/sample.h"
+#include "promql/testscript.h"
+
+static void script(void)
+{
+    struct buf report = { 0 };
+    struct testscript_counts counts = { 0 };
+    struct err err = { 0 };
+    bool ok = testscript_run(scenario_more(), &report, &counts, &err);
+    scenario_say("%.*s%zu passed, %zu failed", STR_ARG(buf_view(&report)), counts.passed, counts.failed);
+    assert_int_equal(ok, err.code == ERR_NONE);
+    if (!ok) {
+        assert_true(str_starts(err_text(&err), arena_printf(scenario_arena(), "line %u: ", err.line)));
+        scenario_say_err(&err);
+    }
+    buf_deinit(&report);
+}
+
+static void write_item(struct buf *b, const struct script_item *item)
+{
+    if (item->omitted)
+        buf_byte(b, '_');
+    else if (item->h)
+        script_histogram_write(b, item->h);
+    else
+        buf_printf(b, is_stale_nan(item->v) ? "stale" : "%g", item->v);
+    buf_c(b, item->hint_stated ? "!" : "");
+}
+
+static void line(void)
+{
+    struct script_line l = { .n = 1 };
+    struct err err = { 0 };
+    struct buf b = { 0 };
+    struct str text = scenario_more().n ? str_trim(scenario_more()) : scenario_word(1);
+    bool ok = scenario_has("first") ? script_line_parse_first(scenario_arena(), text, (size_t)scenario_number("first", 0), &l, &err)
+                                    : script_line_parse(scenario_arena(), text, &l, &err);
+    assert_int_equal(ok, err.code == ERR_NONE);
+    if (!ok) {
+        scenario_say_err(&err);
+        return;
+    }
+    for (size_t i = 0; i < l.n; i++) {
+        buf_byte(&b, ' ');
+        if (l.is_start_times)
+            buf_printf(&b, l.has_start[i] ? "%lldms" : "_", (long long)l.starts[i]);
+        else
+            write_item(&b, &l.v[i]);
+    }
+    scenario_say("%s%s", scenario_show(l.labels), arena_str_take(scenario_arena(), &b).p);
+}
+
+static void nothing(void)
+{
+}
+
+int main(void)
+{
+    static const struct scenario_verb verbs[] = { { "script", script }, { "line", line }, { NULL, NULL } };
+    static const char *const paths[] = { "tests/unit/promql/testscript.scn", "tests/unit/promql/testscript_line.scn", NULL };
+    return scenario_main(&(struct scenario_world){ nothing, nothing, verbs }, paths);
+}
