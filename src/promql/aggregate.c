@@ -205,7 +205,6 @@ static void fold_sum(struct group *g, const struct column *c, size_t n)
             continue;
         if (!(g->kind[i] & 1)) {
             g->a[i] = c->v[i];
-            g->b[i] = 0;
         } else {
             struct kahan k = { g->a[i], g->b[i] };
             kahan_add(&k, c->v[i]);

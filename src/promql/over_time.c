@@ -273,8 +273,6 @@ static bool transitions(struct range_call *c, const struct window *whole, bool r
             return true;
         w = &cut;
     }
-    if (w->n + w->hn == 0)
-        return true;
     size_t i = 0, k = 0, count = 0;
     bool use_starts = resets && c->ev->features & PROMQL_START_TIMES;
     enum cell prev = CELL_NONE;

@@ -70,8 +70,6 @@ static uint32_t last_end(const struct parser *p)
 struct promql_node *parse_close(struct parser *p, struct promql_node *n, const struct promql_node *child)
 {
     n->end = last_end(p);
-    if (p->tokens.v[p->at].kind == T_EOF && n->end == 0)
-        n->end = p->tokens.v[p->at].start;
     if (child && child->depth >= n->depth)
         n->depth = child->depth + 1;
     if (n->depth > PROMQL_DEPTH_MAX)

@@ -163,7 +163,7 @@ static bool raw_one(void *arg, const struct range_series *s)
     struct raw *raw = arg;
     struct finish *z = raw->z;
     struct eval *ev = z->ev;
-    size_t a = 0, b = s->n, c = 0, d = s->hn;
+    size_t a = 0, c = 0; /* the range is open on the left; nothing behind it was read */
     const struct promql_place *p = range_place(raw->node);
     struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels) : s->labels };
     out.labels = labels_copy(ev->a, out.labels);
@@ -177,16 +177,12 @@ static bool raw_one(void *arg, const struct range_series *s)
         out.t = t;
         out.v = v;
     } else {
-        while (a < b && s->t[a] <= raw->from)
+        while (a < s->n && s->t[a] <= raw->from)
             a++;
-        while (b > a && s->t[b - 1] > raw->to)
-            b--;
-        while (c < d && s->ht[c] <= raw->from)
+        while (c < s->hn && s->ht[c] <= raw->from)
             c++;
-        while (d > c && s->ht[d - 1] > raw->to)
-            d--;
-        out.n = b - a;
-        out.hn = d - c;
+        out.n = s->n - a;
+        out.hn = s->hn - c;
         t = eval_alloc(ev, out.n + out.hn, sizeof *t);
         v = eval_alloc(ev, out.n, sizeof *v);
         h = eval_alloc(ev, out.hn, sizeof(struct float_histogram *));

@@ -175,30 +175,11 @@ static bool q_names(struct querier *q, const struct matchers *ms, size_t limit, 
 {
     return q_values(q, STR_EMPTY, ms, limit, out, err);
 }
-static bool q_exemplars(struct querier *q, const struct matchers *sets, size_t n, struct exemplar_series **out, size_t *count,
-                        struct err *err)
-{
-    (void)q;
-    (void)sets;
-    (void)n;
-    (void)out;
-    (void)err;
-    *count = 0;
-    return true;
-}
-static bool q_metadata(struct querier *q, struct labels series, struct series_metadata *out)
-{
-    (void)q;
-    (void)series;
-    (void)out;
-    return false;
-}
 static void q_close(struct querier *q)
 {
     (void)q;
 }
-static const struct querier_ops q_ops = { .select = q_select, .label_values = q_values, .label_names = q_names,
-                                          .exemplars = q_exemplars, .metadata = q_metadata, .close = q_close };
+static const struct querier_ops q_ops = { .select = q_select, .label_values = q_values, .label_names = q_names, .close = q_close };
 
 static bool store_querier(struct storage *base, struct arena *a, int64_t mint, int64_t maxt, struct querier **out, struct err *err)
 {
