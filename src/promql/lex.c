@@ -134,7 +134,7 @@ static bool scan_number(struct lexer *l)
             if (accept_one(l, "._eE") || peek(l) == END_OF_TEXT)
                 return false;
         } else {
-            while (accept_one(l, digits) && !in_set(l, "eE"))
+            while (accept_one(l, digits))
                 continue;
         }
     }
