@@ -463,8 +463,7 @@ static bool add_bucket(struct bucket_groups *g, const struct column *c)
     struct eval *ev = g->ev;
     struct str le = labels_get(c->labels, STR("le"));
     double upper;
-    bool range = false;
-    if (le.n == 0 || (!num_parse_f64(le, &upper, &range) && !range)) {
+    if (!num_parse_f64(le, &upper, NULL)) {
         struct str metric = ev->delayed ? metric_name(c->labels) : STR_EMPTY;
         note_warning(ev, g->at, "bucket label \"le\" is missing or has a malformed value of %s%.*s", note_quoted(ev, le),
                      STR_ARG(note_metric(ev, metric)));
