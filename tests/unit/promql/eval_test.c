@@ -406,29 +406,6 @@ static void labels_that_are_made_or_searched_are_bounded(void **state)
                         "a label value of 1048576 bytes is too long for the regular expression of label_replace()");
 }
 
-/* More groups than the aggregation remembers by address, with labels that share their texts as those of a real store do. */
-static void series_find_their_groups_whatever_their_shapes(void **state)
-{
-    static const char *const queries[] = {
-        "sum by (i) (x or label_replace(x, 'k', 'v', '', ''))",
-        "sum without (k) (x or label_replace(x, 'k', 'v', '', ''))",
-        "sum by (i) (label_replace(x, 'a', 'v', '', '') or label_replace(x, 'k', 'v', '', ''))",
-    };
-    struct storage *st = filled(300, 2);
-    (void)state;
-    for (size_t q = 0; q < ARRAY_LEN(queries); q++) {
-        struct err err = { 0 };
-        struct promql_expr *e = promql_parse(str_c(queries[q]), 0, &err);
-        struct promql_result *r = run_over(st, e, 1000, 1000, 1000);
-        assert_int_equal(r->n, 300);
-        for (size_t i = 0; i < r->n; i++)
-            assert_true(r->series[i].labels.n == 1 && r->series[i].v[0] == 2);
-        promql_result_free(r);
-        promql_expr_free(e);
-    }
-    memory_storage_free(st);
-}
-
 static void a_result_keeps_its_memory_booked_and_tells_its_times(void **state)
 {
     struct storage *st = filled(1, 1);
@@ -479,7 +456,6 @@ int main(void)
         cmocka_unit_test(quantiles_need_no_order),          cmocka_unit_test(falls_and_nans_are_found_wherever_they_are),
         cmocka_unit_test(anchored_and_smoothed_ranges_see_resets),
         cmocka_unit_test(labels_that_are_made_or_searched_are_bounded),
-        cmocka_unit_test(series_find_their_groups_whatever_their_shapes),
         cmocka_unit_test(a_result_keeps_its_memory_booked_and_tells_its_times),
         cmocka_unit_test(an_evaluation_has_at_most_64_expectations),
     };

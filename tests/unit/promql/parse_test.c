@@ -214,6 +214,7 @@ static void bytes_that_are_no_text_are_refused(void **state)
     (void)state;
     fails_with("\"\x80\"", ALL, "1:1: parse error: invalid UTF-8 rune");
     fails_with("`a\xc3`", ALL, "1:1: parse error: invalid UTF-8 rune");
+    prints_as("a\r+ # to the return\rb", "a + b");
     prints_as("\"\x7f\xef\xbf\xbd\"", "\"\\x7f\xef\xbf\xbd\"");
 }
 

@@ -1,6 +1,6 @@
 /* Queries and all of their answers. The verbs of the scenarios in queries/:
  *
- *     load 1m [--from=T]     lines of a test script, a sample every so often
+ *     load 1m [--from=T]     lines of a test script, a sample every so often; --stale-histograms: markers are of that kind
  *     query TEXT             from 0 to 5m by the minute, or --from= --to= --step=, or --at=; --lookback= --subquery-step=
  *                            --delayed --starts --types: features. --tells: what the store is asked. --warns=TEXT: the store does
  *     starve TEXT            the same query under every limit that is too small for it, and over a store that fails at each call
@@ -9,6 +9,7 @@
  * sample, where Prometheus counts its size. Numbers have ten digits. */
 #include "lib/scenario.h"
 
+#include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
 #include "promql/testscript_int.h"
@@ -20,12 +21,13 @@
 static struct {
     struct storage base;
     struct script_store *samples;
+    struct map texts;
     bool tells;
     size_t calls, fails_at, stops_at; /* calls count from 1 */
     _Atomic int stop;
 } store;
 
-/* ---- a store that gives no more than it was asked for, and takes back what it may ---- */
+/* ---- a store that keeps to its cut, has each text once, and takes back what it may ---- */
 
 struct strict_set {
     struct series_set base, *inner;
@@ -52,6 +54,13 @@ static bool strict_read(struct series *s, int64_t mint, int64_t maxt, struct col
     return works(err) && series_read(set->of, mint > set->mint ? mint : set->mint, maxt < set->maxt ? maxt : set->maxt, out, err);
 }
 
+static struct str only_copy(struct str text)
+{
+    if (!map_get(&store.texts, text))
+        map_put(&store.texts, text, (void *)(uintptr_t)text.p);
+    return str_of(map_get(&store.texts, text), text.n);
+}
+
 static bool strict_next(struct series_set *base, struct series **out, struct err *err)
 {
     static const struct series_ops ops = { .read = strict_read };
@@ -63,10 +72,14 @@ static bool strict_next(struct series_set *base, struct series **out, struct err
     if (!works(err) || !series_set_next(set->inner, &set->of, err))
         return false;
     *out = set->of ? &set->series : NULL;
-    if (set->of)
-        set->series = (struct series){ &ops, set->of->labels };
-    if (set->of && base->may_reuse)
-        set->series.labels.v = set->lent = mem_dup(set->of->labels.v, set->of->labels.n * sizeof *set->lent);
+    if (!set->of)
+        return true;
+    const struct labels ls = set->of->labels;
+    struct label *v = base->may_reuse ? set->lent = mem_alloc_array(ls.n, sizeof *v)
+                                      : arena_alloc_array(scenario_arena(), ls.n, sizeof *v);
+    for (size_t i = 0; i < ls.n; i++)
+        v[i] = (struct label){ only_copy(ls.v[i].name), only_copy(ls.v[i].value) };
+    set->series = (struct series){ &ops, { v, ls.n } };
     return true;
 }
 
@@ -89,9 +102,7 @@ static bool strict_select(struct querier *base, const struct matchers *ms, const
     static const struct series_set_ops ops = { strict_next };
     struct strict_querier *q = container_of(base, struct strict_querier, base);
     struct strict_set *set = MEM_NEW(struct strict_set);
-    *set = (struct strict_set){ .base.ops = &ops, .next = q->sets };
-    set->mint = h->mint > base->mint ? h->mint : base->mint;
-    set->maxt = h->maxt < base->maxt ? h->maxt : base->maxt;
+    *set = (struct strict_set){ .base.ops = &ops, .mint = base->mint, .maxt = base->maxt, .next = q->sets };
     q->sets = set;
     *out = &set->base;
     if (store.tells)
@@ -144,7 +155,9 @@ static void load(void)
             int64_t t = scenario_span("from", 0) + (int64_t)i * scenario_ms(scenario_word(1));
             int64_t start = starts.is_start_times && starts.has_start[i] ? t + starts.starts[i] : 0;
             struct script_series *s = script_store_series(store.samples, l.labels);
-            assert_true(l.v[i].omitted || script_series_add(store.samples, s, t, l.v[i].v, l.v[i].h, start, &err));
+            const struct float_histogram marker = { .sum = stale_nan() };
+            bool marks = scenario_has("stale-histograms") && is_stale_nan(l.v[i].v);
+            assert_true(l.v[i].omitted || script_series_add(store.samples, s, t, l.v[i].v, marks ? &marker : l.v[i].h, start, &err));
         }
     }
 }
@@ -349,6 +362,8 @@ static void begin(void)
 
 static void end(void)
 {
+    map_deinit(&store.texts);
+    store.texts = (struct map){ 0 };
     script_store_free(store.samples);
 }
 

@@ -265,6 +265,20 @@ static void labels_do_not_run_into_each_other(void **state)
     }
 }
 
+static void ranges_are_closed_and_a_stale_histogram_ends_a_run(void **state)
+{
+    struct fixture *f = *state;
+    int64_t t = 0;
+    put(f, "a1", 2, 1), put(f, "a2", 3, 1);
+    for (int64_t at = 2; at <= 4; at++)
+        put_histogram(f, "a3", at, (struct float_histogram){ .sum = at == 3 ? stale_nan() : 0 });
+    next_batch(f, true);
+    assert_true(storage_start_time(f->st, &t) && t == 2);
+    assert_string_equal(read_all(f, 2, 2, 0), "a1 1@2, a3 h0@2");
+    assert_string_equal(read_all(f, 4, 9, 0), "a3 h0@4");
+    assert_string_equal(read_all(f, 0, 1, 0), "");
+}
+
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -278,6 +292,7 @@ int main(void)
         CLAIM(exemplars_are_those_of_the_range_and_of_any_set),
         CLAIM(what_is_kept_is_a_copy),
         CLAIM(labels_do_not_run_into_each_other),
+        CLAIM(ranges_are_closed_and_a_stale_histogram_ends_a_run),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -620,6 +620,35 @@ static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
     assert_true(n == 1 && with->n == 3 && with->v[0].value == 1 && with->v[1].labels.n == 0 && with->v[2].labels.n == 1);
 }
 
+static void a_gauge_stays_one_behind_another_source(void **state)
+{
+    struct columns c = { 0 };
+    (void)state;
+    push_any(&c, 1, true, 0), push_any(&c, 2, true, 0);
+    c.h[1]->hint = RESET_GAUGE;
+    columns_join_runs(&c, 0, 0, 0, 1);
+    assert_true(c.hn == 2 && c.h[0]->hint == RESET_NO && c.h[1]->hint == RESET_GAUGE);
+    columns_deinit(&c);
+}
+
+static bool read_nothing(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+{
+    (void)s, (void)mint, (void)maxt, (void)out;
+    return err_set(err, ERR_CORRUPT, "damaged");
+}
+
+static void a_series_fails_with_any_of_its_parts(void **state)
+{
+    struct fixture *f = *state;
+    struct source of = { .number = 1 };
+    struct source_series good = { .base.ops = &(struct series_ops){ .read = source_read }, .of = &of };
+    struct series bad = { .ops = &(struct series_ops){ .read = read_nothing } };
+    struct series *parts[] = { &good.base, &bad, &good.base };
+    struct err err = { 0 };
+    assert_false(series_read(merge_series(&f->arena, parts, 3), 0, 1, &(struct columns){ 0 }, &err));
+    assert_int_equal(err.code, ERR_CORRUPT);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -635,6 +664,8 @@ int main(void)
         T(any_sources_give_together_what_the_model_says),
         T(sets_and_series_are_merged_without_a_querier),
         T(exemplars_of_one_time_are_one_only_if_they_are_equal),
+        T(a_gauge_stays_one_behind_another_source),
+        T(a_series_fails_with_any_of_its_parts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
