@@ -195,6 +195,20 @@ static void a_selector_or_a_metric_that_is_too_long_is_refused(void **state)
     buf_deinit(&b);
 }
 
+static void an_expression_has_a_hundred_thousand_parts(void **state)
+{
+    struct buf call = { 0 };
+    (void)state;
+    buf_c(&call, "+sort_by_label(x");
+    for (int i = 0; i < 997; i++) /* with the operator, the call and x: a thousand */
+        buf_c(&call, ",``");
+    buf_byte(&call, ')');
+    assert_null(refusal_of_repeated((const char *[]){ "", call.p, "", "", "" }, 100));
+    assert_non_null(strstr(refusal_of_repeated((const char *[]){ "x", call.p, "", "", "" }, 100),
+                           "expression has too many parts, more than 100000"));
+    buf_deinit(&call);
+}
+
 static void regular_expressions_of_several_queries_are_bounded_together(void **state)
 {
     struct err err = { 0 };
@@ -243,6 +257,7 @@ int main(void)
         cmocka_unit_test(durations_are_shown_with_their_expressions),
         cmocka_unit_test(each_bound_takes_its_last_and_refuses_the_next),
         cmocka_unit_test(a_selector_or_a_metric_that_is_too_long_is_refused),
+        cmocka_unit_test(an_expression_has_a_hundred_thousand_parts),
         cmocka_unit_test(regular_expressions_of_several_queries_are_bounded_together),
         cmocka_unit_test(bytes_that_are_no_text_are_refused),
         cmocka_unit_test(more_than_64_matchers_are_printed_in_their_own_order),

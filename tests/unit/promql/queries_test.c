@@ -6,7 +6,8 @@
  *     starve TEXT            the same query under every limit that is too small for it, and over a store that fails at each call
  *
  * An answer is its series, its annotations, and "(samples looked at by step; held at most)": a histogram is looked at as one
- * sample, where Prometheus counts its size. Numbers have ten digits. */
+ * sample, where Prometheus counts its size. Numbers have ten digits. A histogram is <count sum ... +[index]count hint>; the
+ * hint "on" is that it goes on without a reset. */
 #include "lib/scenario.h"
 
 #include "base/map.h"
@@ -157,7 +158,8 @@ static void load(void)
             struct script_series *s = script_store_series(store.samples, l.labels);
             const struct float_histogram marker = { .sum = stale_nan() };
             bool marks = scenario_has("stale-histograms") && is_stale_nan(l.v[i].v);
-            assert_true(l.v[i].omitted || script_series_add(store.samples, s, t, l.v[i].v, marks ? &marker : l.v[i].h, start, &err));
+            if (!l.v[i].omitted)
+                assert_true(script_series_add(store.samples, s, t, l.v[i].v, marks ? &marker : l.v[i].h, start, &err));
         }
     }
 }
@@ -185,7 +187,9 @@ static void write_side(struct buf *b, char sign, const struct float_side *side)
 
 static void write_histogram(struct buf *b, const struct float_histogram *h)
 {
-    static const char *const hints[] = { [RESET_UNKNOWN] = "", [RESET_YES] = " reset", [RESET_NO] = " on", [RESET_GAUGE] = " gauge" };
+    static const char *const hints[] = {
+        [RESET_UNKNOWN] = "", [RESET_YES] = " reset", [RESET_NO] = " on", [RESET_GAUGE] = " gauge"
+    };
     write_number(b, " <", h->count);
     write_number(b, " sum ", h->sum);
     if (h->schema)

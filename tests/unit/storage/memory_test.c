@@ -241,7 +241,8 @@ static void what_is_kept_is_a_copy(void **state)
     size_t n;
     series_ref ref = 0;
     put(f, "a1", 1, 1);
-    assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1, &(struct int_histogram){ .hint = RESET_GAUGE }, NULL), APPEND_OK);
+    assert_int_equal(append_histogram(f->a, &ref, labels(f, "a2"), 1, &(struct int_histogram){ .hint = RESET_GAUGE }, NULL),
+                     APPEND_OK);
     assert_int_equal(append_exemplar(f->a, ref, &(struct exemplar){ { &trace, 1 }, 7, 1, true }), APPEND_OK);
     assert_int_equal(append_metadata(f->a, ref, &(struct series_metadata){ SERIES_GAUGE, { text, 1 }, { text, 2 } }), APPEND_OK);
     next_batch(f, true);

@@ -605,7 +605,9 @@ static void exemplars_of_one_time_are_one_only_if_they_are_equal(void **state)
 {
     struct fixture *f = *state;
     const struct label name = { STR("__name__"), STR("a") };
-    const struct exemplar given[] = { { .t = 1, .value = 1 }, { .t = 1, .value = 2 }, { .t = 1, .value = 2, .labels = { &name, 1 } } };
+    const struct exemplar given[] = {
+        { .t = 1, .value = 1 }, { .t = 1, .value = 2 }, { .t = 1, .value = 2, .labels = { &name, 1 } }
+    };
     struct exemplar_series *with;
     struct err err = { 0 };
     size_t n;
