@@ -1,4 +1,6 @@
 /* Chunks of aggregates: what goes in comes out, and nothing that is cut is taken for whole. */
+#include "fixture.h"
+
 #include "block/chunkenc/aggr.h"
 
 #include "base/bytes.h"
@@ -6,12 +8,6 @@
 #include "block/chunkenc/chunk.h"
 #include "block/chunkenc/xor.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
 #include <math.h>
 
 static struct xor_chunk chunk_of(const int64_t *t, const double *v, size_t n)
@@ -75,11 +71,55 @@ static void a_counter_goes_on_over_the_border_of_chunks(void **state)
     }
 }
 
+static void parts_of_other_encodings_are_read_or_refused(void **state)
+{
+    (void)state;
+    const struct str newer = bits_of("16:1 8:0 8:2 f:5"), older = bits_of("16:1 8:4 f:6");
+    struct aggr_chunk out;
+    struct columns c = { 0 };
+    assert_refused(aggr_chunk_decode(bytes_of("00 01 07 00 00 00 00"), &out, &w.err), ERR_CORRUPT, "aggregate chunk: unknown encoding 7");
+    assert_refused(aggr_chunk_decode(bytes_of("00 02 07 00"), &out, &w.err), ERR_CORRUPT, "aggregate chunk is cut short");
+    assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR2, newer }, &c, &w.err));
+    assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, STR("") }, &c, &w.err));
+    assert_true(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, older }, &c, &w.err));
+    assert_refused(aggr_part_read(&(struct aggr_part){ CHUNK_XOR, str_sub(older, 0, 4) }, &c, &w.err), ERR_CORRUPT, "chunk ends inside a sample");
+    assert_true(c.n == 2 && c.t[0] == 1 && c.v[0] == 5 && c.t[1] == 2 && c.v[1] == 6);
+    columns_deinit(&c);
+}
+
+static void whole_columns_are_replayed_as_their_points_are(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 0; seed < 50; seed++) {
+        struct counter_replay at_once = { 0 }, by_point = { 0 };
+        struct columns c = { 0 }, wanted = { 0 };
+        struct rng r;
+        rng_seed(&r, seed);
+        for (int64_t piece = 0, t = 5; piece < 3; piece++) {
+            const size_t from = c.n;
+            for (int i = 0; i < 8; i++, t += (int64_t)rng_below(&r, 5) - 1) {
+                double v = rng_below(&r, 9) ? (double)rng_below(&r, 6) : (double)NAN, total;
+                columns_push(&c, t, v);
+                if (counter_replay_step(&by_point, t, v, &total))
+                    columns_push(&wanted, t, total);
+            }
+            counter_replay_columns(&at_once, &c, from);
+        }
+        assert_int_equal(c.n, wanted.n);
+        assert_memory_equal(c.t, wanted.t, c.n * sizeof *c.t);
+        assert_memory_equal(c.v, wanted.v, c.n * sizeof *c.v);
+        columns_deinit(&c);
+        columns_deinit(&wanted);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(parts_come_out_as_they_went_in),
-        cmocka_unit_test(a_counter_goes_on_over_the_border_of_chunks),
+        CLAIM(parts_come_out_as_they_went_in),
+        CLAIM(a_counter_goes_on_over_the_border_of_chunks),
+        CLAIM(parts_of_other_encodings_are_read_or_refused),
+        CLAIM(whole_columns_are_replayed_as_their_points_are),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

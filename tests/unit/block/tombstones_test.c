@@ -1,13 +1,10 @@
 /* Intervals beside a plain array of moments, and the file's bytes. */
-#include <stdarg.h>
-#include <stddef.h>
-#include <setjmp.h>
-#include <stdint.h>
-#include <cmocka.h>
+#include "fixture.h"
 
 #include "block/tombstones.h"
 
 #include "base/rng.h"
+#include "wire/crc.h"
 
 enum { MOMENTS = 64 };
 
@@ -69,11 +66,88 @@ static void a_file_comes_back_and_damage_is_told(void **state)
     buf_deinit(&b);
 }
 
+static struct str file_of(const char *entries)
+{
+    const struct str bytes = bytes_of(entries);
+    return bytes_of(text_of("0130ba30 01 %s %08x", entries, crc32c(0, bytes.p, bytes.n)).p);
+}
+
+static void a_file_has_the_bytes_of_its_format(void **state)
+{
+    (void)state;
+    struct tombstones t = { 0 };
+    assert_true(tombstones_write(w.fs, STR("."), &t, &w.err));
+    assert_bytes(file(STR("tombstones")), file_of(""));
+    tombstones_add(&t, 7, (struct interval){ 3, 3 });
+    tombstones_add(&t, 7, (struct interval){ -1, 1 });
+    tombstones_add(&t, 8, (struct interval){ 1, 0 });
+    assert_null(tombstones_get(&t, 8));
+    struct tombstones *clone = tombstones_clone(&t);
+    tombstones_deinit(&t);
+    assert_true(tombstones_write(w.fs, STR("."), clone, &w.err));
+    assert_bytes(file(STR("tombstones")), file_of("07 01 02  07 06 06"));
+    w.calls_to_fault = 1;
+    assert_refused(tombstones_write(w.fs, STR("."), clone, &w.err), ERR_IO, "fault");
+    tombstones_deinit(clone);
+    mem_free(clone);
+}
+
+static void no_file_is_no_tombstone_and_a_damaged_one_is_named(void **state)
+{
+    (void)state;
+    const struct {
+        struct str bytes;
+        const char *text;
+    } cases[] = {
+        { str_sub(file_of(""), 0, 8), "b/tombstones: tombstones header: invalid size" },
+        { damaged(file_of(""), 3), "b/tombstones: invalid magic number 130ba31" },
+        { bytes_of("0130ba30 02 00000000"), "b/tombstones: invalid tombstone format 2" },
+        { damaged(file_of("07 01 02"), 5), "b/tombstones: checksum did not match" },
+        { file_of("07 01 02  07 06"), "b/tombstones: tombstones end inside an entry" },
+    };
+    struct tombstones t;
+    memset(&t, 1, sizeof t);
+    assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err) && tombstones_count(&t) == 0);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        memfs_put(w.disk, STR("b/tombstones"), cases[i].bytes);
+        assert_refused(tombstones_read(w.fs, STR("b"), &t, &w.err), ERR_CORRUPT, cases[i].text);
+    }
+    memfs_put(w.disk, STR("b/tombstones"), file_of(""));
+    assert_true(tombstones_read(w.fs, STR("b"), &t, &w.err));
+}
+
+static void a_body_is_a_version_and_entries(void **state)
+{
+    (void)state;
+    struct tombstones t = { 0 };
+    assert_refused(tombstones_decode_body(str_of("\x01", 0), &t, &w.err), ERR_CORRUPT, "invalid tombstone format");
+    assert_refused(tombstones_decode_body(bytes_of("02"), &t, &w.err), ERR_CORRUPT, "invalid tombstone format");
+    assert_true(tombstones_decode_body(bytes_of("01"), &t, &w.err) && tombstones_decode_body(bytes_of("01 07 01 02"), &t, &w.err));
+    assert_true(tombstones_count(&t) == 1 && intervals_contain(tombstones_get(&t, 7), -1, 1));
+    tombstones_deinit(&t);
+}
+
+static void intervals_at_the_ends_of_time_join(void **state)
+{
+    (void)state;
+    struct intervals s = { 0 };
+    intervals_add(&s, (struct interval){ INT64_MIN, INT64_MAX });
+    intervals_add(&s, (struct interval){ INT64_MAX, INT64_MAX });
+    intervals_add(&s, (struct interval){ INT64_MIN, INT64_MIN });
+    assert_true(s.n == 1 && intervals_contain(&s, INT64_MIN, INT64_MAX));
+    intervals_deinit(&s);
+    assert_true(!s.v && !intervals_overlap(NULL, 0, 0) && !intervals_contain(NULL, 0, 0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(intervals_are_a_set_of_moments),
-        cmocka_unit_test(a_file_comes_back_and_damage_is_told),
+        CLAIM(intervals_are_a_set_of_moments),
+        CLAIM(a_file_comes_back_and_damage_is_told),
+        CLAIM(a_file_has_the_bytes_of_its_format),
+        CLAIM(no_file_is_no_tombstone_and_a_damaged_one_is_named),
+        CLAIM(a_body_is_a_version_and_entries),
+        CLAIM(intervals_at_the_ends_of_time_join),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,5 @@
 /* Chunks that Prometheus 3.14 made of the same samples: without start times, with one, and with one that moves. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
+#include "fixture.h"
 
 #include "base/base64.h"
 #include "base/bytes.h"
@@ -41,8 +36,60 @@ static void samples_are_read_and_any_cut_is_an_error(void **state)
     }
 }
 
+/* Of a chunk whose first two samples are 2 at 1 and at 2000001, and the bits that follow: the last sample, or the error. */
+static const char *last_of(unsigned n, const char *bits)
+{
+    const struct str bytes = bits_of(text_of("16:%u 8:0 8:2 f:2 8:128 8:137 8:122 0 %s", n, bits).p);
+    int64_t t[4];
+    double v[4];
+    if (!xor2_decode((const uint8_t *)bytes.p, bytes.n, t, v, &w.err))
+        return w.err.text;
+    return text_of("%lld %s", (long long)t[n - 1] - 1 - 2000000 * (n - 1), is_stale_nan(v[n - 1]) ? "stale" : text_of("%g", v[n - 1]).p).p;
+}
+
+static void each_code_says_how_late_a_sample_is_and_its_value(void **state)
+{
+    (void)state;
+    static const struct {
+        unsigned n;
+        const char *bits, *last;
+    } cases[] = {
+        { 3, "0", "0 2" },
+        { 3, "10 1 5:12 6:1 1", "0 3" },
+        { 3, "10 1 5:0 6:0 1 63:0", "0 -2" },
+        { 3, "10 0 1 63:0", "0 -2" },
+        { 3, "10 1 5:2 6:63 64:0 64:0", "chunk ends inside a sample" },
+        { 3, "110 13:4095 0", "4095 2" },
+        { 3, "110 13:-4096 110 5:12 6:1 1", "-4096 3" },
+        { 3, "1110 20:524287 111", "524287 stale" },
+        { 3, "1110 20:-524288 110 5:12 6:1 1", "-524288 3" },
+        { 3, "11110 64:-1000000 110 5:12 6:1 1", "-1000000 3" },
+        { 3, "11111", "0 stale" },
+        { 4, "11111 0", "0 2" },
+        { 4, "11111 110 13:1 0", "1 2" },
+        { 4, "10 1 5:12 6:2 10  110 13:1 10 11", "1 2.5" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_string_equal(last_of(cases[i].n, cases[i].bits), cases[i].last);
+}
+
+static void start_times_are_passed_over_and_a_stale_marker_is_no_base(void **state)
+{
+    (void)state;
+    const struct str bytes = bits_of("16:3 8:129 8:2 f:stale 8:255 8:127  8:1 110 5:1 6:1 1 10 111  0 110 111111");
+    int64_t t[3];
+    double v[3];
+    assert_true(xor2_decode((const uint8_t *)bytes.p, bytes.n, t, v, &w.err));
+    assert_true(t[0] == 1 && is_stale_nan(v[0]) && t[1] == 2 && v[1] == 2 && t[2] == 3 && v[2] == 2);
+    assert_true(xor2_decode((const uint8_t *)"\0\0\0", 3, t, v, &w.err));
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(samples_are_read_and_any_cut_is_an_error) };
+    const struct CMUnitTest tests[] = {
+        CLAIM(samples_are_read_and_any_cut_is_an_error),
+        CLAIM(each_code_says_how_late_a_sample_is_and_its_value),
+        CLAIM(start_times_are_passed_over_and_a_stale_marker_is_no_base),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,9 +1,5 @@
 /* block/chunkenc/xor.c: what is written is read back, to the bit, and damage is an error. */
-#include <stdarg.h>
-#include <stddef.h>
-#include <setjmp.h>
-#include <stdint.h>
-#include <cmocka.h>
+#include "fixture.h"
 
 #include "base/buf.h"
 #include "base/bytes.h"
@@ -240,17 +236,84 @@ static void the_short_way_writes_the_same_bytes(void **state)
     assert_true(taken > 64 * 500 / 2);
 }
 
+static void both_writers_take_the_smallest_class_and_keep_their_window(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t late_ms;
+        uint64_t change;
+        const char *bits;
+    } steps[] = {
+        { 0, 0, "0 0" },
+        { 8192, 0x00f0000000000000, "10 14:8192 11 5:8 6:4 1111" },
+        { -8191, 0x0090000000000000, "10 14:-8191 10 1001" },
+        { 8193, 0x0110000000000000, "110 17:8193 11 5:7 6:5 10001" },
+        { -8192, 0x0008000000000000, "110 17:-8192 11 5:12 6:1 1" },
+        { 65536, 0x0000000080000000, "110 17:65536 11 5:31 6:2 01" },
+        { -65536, 0x0000000100000001, "1110 20:-65536 11 5:31 6:33 33:4294967297" },
+        { 65537, 0x0000040000000001, "1110 20:65537 11 5:21 6:43 1 42:1" },
+        { 524288, 0x0000080000000001, "1110 20:524288 11 5:20 6:44 1 43:1" },
+        { -524288, 0x8000000000000001, "1111 64:-524288 11 5:0 6:0 1 63:1" },
+        { 524289, 2, "1111 64:524289 10 64:2" },
+    };
+    static struct chunk one_by_one;
+    struct xor_chunk at_once = { 0 };
+    struct buf bits = { 0 };
+    int64_t t[2 + ARRAY_LEN(steps)] = { -1, 99 }, delta = 100;
+    double v[ARRAY_LEN(t)] = { 2, 2 };
+    buf_printf(&bits, "16:%zu 8:1 f:2 8:100 0", ARRAY_LEN(t));
+    for (size_t i = 0; i < ARRAY_LEN(t); i++) {
+        if (i >= 2) {
+            t[i] = t[i - 1] + (delta += steps[i - 2].late_ms);
+            v[i] = f64_from_bits(f64_bits(v[i - 1]) ^ steps[i - 2].change);
+            buf_printf(&bits, " %s", steps[i - 2].bits);
+        }
+        put(&one_by_one, t[i], f64_bits(v[i]));
+    }
+    xor_chunk_put_all(&at_once, t, v, ARRAY_LEN(t));
+    assert_bytes(xor_chunk_view(&at_once), bits_of(taken(&bits)));
+    assert_bytes(str_of((const char *)one_by_one.bytes, xor_bytes(&one_by_one.state)), xor_chunk_view(&at_once));
+    mem_free(at_once.bytes);
+}
+
+static void times_are_said_to_ascend_while_they_cannot_wrap(void **state)
+{
+    (void)state;
+    const int64_t calm = INT64_C(1) << 46, far = INT64_MAX - 65535 * (calm - 1);
+    const struct {
+        int64_t t[3];
+        size_t n;
+        bool ascends;
+    } cases[] = {
+        { { 0 }, 0, false },   { { far }, 1, true },        { { far + 1 }, 1, false },       { { -far }, 1, true },    { { -far - 1 }, 1, false },
+        { { 0, 1 }, 2, true }, { { 0, calm }, 2, true },    { { 0, calm + 1 }, 2, false },   { { 0, 0 }, 2, false },   { { 0, 1, 1 }, 3, false },
+        { { 0, 2, 3 }, 3, true }, { { 0, 1, calm + 1 }, 3, true }, { { 0, 1, calm + 2 }, 3, false },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct xor_chunk c = { 0 };
+        int64_t t[3];
+        double v[3] = { 0 };
+        bool ascends = !cases[i].ascends;
+        xor_chunk_put_all(&c, cases[i].t, v, cases[i].n);
+        assert_true(decode_told(c.bytes, xor_bytes(&c.state), t, v, &ascends, &w.err));
+        assert_int_equal(ascends, cases[i].ascends);
+        mem_free(c.bytes);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(random_samples_come_back_bit_for_bit),
-        cmocka_unit_test(times_of_damaged_chunks_are_not_said_to_ascend),
-        cmocka_unit_test(trailing_bytes_are_ignored),
-        cmocka_unit_test(every_cut_is_noticed_or_harmless),
-        cmocka_unit_test(counters_in_step_come_back_and_their_cuts_are_noticed),
-        cmocka_unit_test(window_that_is_none_is_corrupt),
-        cmocka_unit_test(counters_at_a_fixed_interval_stay_small),
-        cmocka_unit_test(the_short_way_writes_the_same_bytes),
+        CLAIM(random_samples_come_back_bit_for_bit),
+        CLAIM(times_of_damaged_chunks_are_not_said_to_ascend),
+        CLAIM(trailing_bytes_are_ignored),
+        CLAIM(every_cut_is_noticed_or_harmless),
+        CLAIM(counters_in_step_come_back_and_their_cuts_are_noticed),
+        CLAIM(window_that_is_none_is_corrupt),
+        CLAIM(counters_at_a_fixed_interval_stay_small),
+        CLAIM(the_short_way_writes_the_same_bytes),
+        CLAIM(both_writers_take_the_smallest_class_and_keep_their_window),
+        CLAIM(times_are_said_to_ascend_while_they_cannot_wrap),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
