@@ -5,9 +5,12 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/mem.h"
 #include "base/num.h"
 #include "base/rng.h"
 #include "expfmt/parse.h"
+
+#include <stdio.h>
 
 /* What a page is, a line an entry: "S <series> <value> [time] [# <exemplar> <value>]", "T family type", "H family text", ... */
 static void tell(struct expfmt_parser *p, enum expfmt_entry e, struct buf *out)
@@ -162,6 +165,151 @@ static void values_are_the_nearest_doubles_on_the_short_way_too(void **state)
     expfmt_parser_deinit(&p);
 }
 
+static struct expfmt_parser parser_of(enum expfmt_syntax syntax, struct str page)
+{
+    struct expfmt_parser p = { 0 };
+    expfmt_parser_init(&p, syntax, str_of(mem_dup(page.p, page.n), page.n));
+    return p;
+}
+
+static void parser_end(struct expfmt_parser *p)
+{
+    mem_free((void *)(uintptr_t)p->text.p);
+    expfmt_parser_deinit(p);
+}
+
+/* Of the entry behind so many others. */
+static struct expfmt_mark mark_of(enum expfmt_syntax syntax, struct str page, int others, bool type_and_unit)
+{
+    struct expfmt_parser p = parser_of(syntax, page);
+    struct err err;
+    enum expfmt_entry e = EXPFMT_END;
+    p.type_and_unit = type_and_unit;
+    for (int i = 0; i <= others; i++)
+        assert_true(expfmt_next(&p, &e, &err));
+    const struct expfmt_mark mark = expfmt_mark(&p, e);
+    parser_end(&p);
+    return mark;
+}
+
+static void a_whole_comment_is_known_again_in_its_own_format(void **state)
+{
+    (void)state;
+    const enum expfmt_syntax text = EXPFMT_SYNTAX_TEXT, om = EXPFMT_SYNTAX_OPENMETRICS;
+    const struct {
+        enum expfmt_syntax syntax;
+        struct str page;
+        size_t passed;
+    } cases[] = {
+        { text, STR("# HELP a b\n"), 11 }, { om, STR("# HELP a b\nc"), 11 }, { text, STR("# HELP a b"), 0 },
+        { text, STR("# HELP a bc\n"), 0 }, { text, STR("# HELP a c\n"), 0 },
+    };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+        struct expfmt_parser p = parser_of(cases[i / 2].syntax, cases[i / 2].page);
+        const enum expfmt_syntax before = i % 2 ? om : text;
+        const size_t passed = before == p.syntax ? cases[i / 2].passed : 0;
+        assert_int_equal(expfmt_skip_known(&p, mark_of(before, STR("x 1\n# HELP a b\n"), 1, true)), passed > 0);
+        assert_int_equal(p.at, passed);
+        parser_end(&p);
+    }
+    assert_int_equal(mark_of(text, STR("# HELP a b"), 0, false).n, 0);
+    assert_int_equal(mark_of(text, STR("#\n"), 0, false).n, 1);
+    assert_int_equal(mark_of(om, STR("# UNIT a_s s\n"), 0, false).n, 12);
+    assert_int_equal(mark_of(om, STR("# UNIT a_s s\n"), 0, true).n, 0);
+    assert_int_equal(mark_of(EXPFMT_SYNTAX_PROTOBUF, STR("\x05\x22\x00\x0a\x01\n"), 0, false).n, 0);
+}
+
+static void a_known_series_is_hit_if_its_value_follows(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *line;
+        bool hit;
+    } cases[] = { { "m 1", true }, { "m   1 2", true }, { "m  {a=\"1\"} 1", false }, { "mm 1", false }, { "n 1", false }, { "m\t1", false } };
+    const struct expfmt_mark known = mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), 0, false);
+    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+        struct buf page = { 0 };
+        struct err err;
+        enum expfmt_entry e;
+        bool hit;
+        buf_printf(&page, "x 0 5\n%s\n%*s", cases[i / 2].line, i % 2 ? 64 : 0, "");
+        struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
+        assert_true(expfmt_next(&p, &e, &err) && expfmt_next_known(&p, known, &hit, &e, &err));
+        assert_true(hit == cases[i / 2].hit && e == EXPFMT_SERIES && p.value == 1 && p.entry_at == 6 && p.has_t == (i / 2 == 1));
+        parser_end(&p);
+        buf_deinit(&page);
+    }
+}
+
+static void only_a_known_series_with_a_plain_number_is_passed_over(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *line;
+        size_t room; /* from the value on */
+        double value; /* 0: it is not */
+    } cases[] = {
+        { "m 7", 17, 7 },
+        { "m 7", 16, 0 },
+        { "m 1234567890123456", 17, 1234567890123456 },
+        { "m 12345678901234567", 64, 0 },
+        { "m -1.5", 45, -1.5 },
+        { "m -1.5", 44, 0 },
+        { "m 1234567.12345678", 64, 1234567.12345678 },
+        { "m 12345678.12345678", 64, 0 },
+        { "m 2e+22", 64, 2e22 },
+        { "m 2e+23", 64, 0 },
+        { "m 0.2e-21", 64, 2e-22 },
+        { "m 0.2e-22", 64, 0 },
+        { "m 2e+1", 64, 0 },
+        { "m 2e101", 64, 0 },
+        { "m -", 64, 0 },
+        { "m ", 64, 0 },
+        { "m 1 2", 64, 0 },
+        { "m:12", 64, 0 },
+        { "n 1", 64, 0 },
+        { "n 1.5", 64, 0 },
+    };
+    const struct expfmt_mark known = mark_of(EXPFMT_SYNTAX_TEXT, STR("m 0"), 0, false);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const size_t n = strlen(cases[i].line);
+        struct buf page = { 0 };
+        double v = 0;
+        buf_printf(&page, "\n%s", cases[i].line);
+        buf_fill(&page, '\n', cases[i].room + 2 - n);
+        struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
+        p.at = 1;
+        const bool passed = expfmt_skip_plain(&p, known, &v);
+        if (passed != (cases[i].value != 0) || (passed && v != cases[i].value) || p.at != (passed ? n + 2 : 1))
+            fail_msg("%s in %zu", cases[i].line, cases[i].room);
+        parser_end(&p);
+        buf_deinit(&page);
+    }
+}
+
+static void labels_and_the_texts_of_errors_are_bounded(void **state)
+{
+    (void)state;
+    struct buf page = { 0 };
+    struct err err;
+    enum expfmt_entry e;
+    for (int line = 0; line < 2; line++) {
+        buf_c(&page, "m{");
+        for (int i = 0; i < EXPFMT_LABELS_MAX + line; i++)
+            buf_c(&page, "a=\"\",");
+        buf_c(&page, "} 1\n");
+    }
+    struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, buf_view(&page));
+    assert_true(expfmt_next(&p, &e, &err) && !expfmt_next(&p, &e, &err) && err.code == ERR_LIMIT);
+    assert_string_equal(err.text, "more than 4096 labels");
+    parser_end(&p);
+    char line[256], wanted[512];
+    snprintf(line, sizeof line, "m %0200dz", 0);
+    snprintf(wanted, sizeof wanted, "! strconv.ParseFloat: parsing \"%0128d\": invalid syntax while parsing: \"m %0126d\"", 0, 0);
+    expect(EXPFMT_SYNTAX_TEXT, line, wanted);
+    buf_deinit(&page);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +319,10 @@ int main(void)
         cmocka_unit_test(labels_are_sorted_and_doubles_told),
         cmocka_unit_test(a_known_line_is_a_comparison),
         cmocka_unit_test(values_are_the_nearest_doubles_on_the_short_way_too),
+        cmocka_unit_test(a_whole_comment_is_known_again_in_its_own_format),
+        cmocka_unit_test(a_known_series_is_hit_if_its_value_follows),
+        cmocka_unit_test(only_a_known_series_with_a_plain_number_is_passed_over),
+        cmocka_unit_test(labels_and_the_texts_of_errors_are_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,8 +5,10 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/bytes.h"
 #include "expfmt/parse.h"
 #include "expfmt/samples.h"
+#include "lib/pb_literal.h"
 
 #include <math.h>
 
@@ -89,11 +91,68 @@ static void protobuf_has_native_histograms(void **state)
     buf_deinit(&body);
 }
 
+static void a_name_may_not_begin_with_a_digit_and_quotes_are_escaped(void **state)
+{
+    (void)state;
+    static const struct {
+        enum expfmt_escaping escaping;
+        const char *text;
+    } cases[] = {
+        { EXPFMT_UNDERSCORES, "# TYPE _2:__ histogram\n_2:___bucket{le=\"+Inf\"} 0 1\n_2:___sum 0 1\n_2:___count 0 1\n" },
+        { EXPFMT_UTF8, "# TYPE \"12:\\\"\xc5\xa1\" histogram\n{\"12:\\\"\xc5\xa1_bucket\",le=\"+Inf\"} 0 1\n{\"12:\\\"\xc5\xa1_sum\"} 0 1\n"
+                       "{\"12:\\\"\xc5\xa1_count\"} 0 1\n" },
+    };
+    const struct float_histogram empty = { .schema = HISTOGRAM_SCHEMA_CUSTOM };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buf out = { 0 };
+        struct expfmt_samples w = { .out = &out, .choice.escaping = cases[i].escaping };
+        expfmt_samples_put(&w, &(struct expfmt_sample){ .name = STR("12:\"\xc5\xa1"), .t = 1, .h = &empty });
+        expfmt_samples_end(&w);
+        assert_string_equal(out.p, cases[i].text);
+        buf_deinit(&out);
+    }
+}
+
+#define F(v) ((unsigned long long)f64_bits(v))
+
+static void protobuf_has_the_fields_of_its_schema(void **state)
+{
+    (void)state;
+    const struct float_histogram both = { .schema = 2, .count = 9, .sum = -3, .zero_threshold = 0.25, .zero_count = 4,
+                                          .positive = { custom, 2, buckets, 2 }, .negative = { one, 1, few, 1 } };
+    const struct expfmt_sample samples[] = {
+        { STR_INIT("a.b"), { dotted, 1 }, 5, 1.5, NULL },
+        { STR_INIT("a.b"), { NULL, 0 }, 6, 2.5, NULL },
+        { STR_INIT("a.b"), { NULL, 0 }, 7, 0, &both },
+        { STR_INIT("c"), { NULL, 0 }, 8, 0, &nhcb },
+    };
+    struct buf out = { 0 };
+    struct expfmt_samples w = { .out = &out, .choice.format = EXPFMT_PROTOBUF };
+    struct arena a;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(samples); i++)
+        expfmt_samples_put(&w, &samples[i]);
+    expfmt_samples_end(&w);
+    expfmt_samples_end(&w);
+    const struct str families[] = {
+        pb_literal(&a, "{1'a_b' 3=3 4{1{1'la_bel' 2'1'} 5{1#%llu} 6=5} 4{5{1#%llu} 6=6}}", F(1.5), F(2.5)),
+        pb_literal(&a, "{1'a_b' 3=4 4{7{2#%llu 4#%llu 5=4 6#%llu 8#%llu 9{1=1 2=1} 11#%llu 12{1=0 2=1} 12{1=2 2=1} 14#%llu 14#%llu} 6=7}}",
+                   F(-3), F(9), F(0.25), F(4), F(1.5), F(2), F(3)),
+        pb_literal(&a, "{1'c' 3=5 4{7{2#%llu 4#%llu 3{2#%llu 4#%llu} 3{2#%llu 4#%llu} 3{2#%llu 4#%llu}} 6=8}}", F(7.5), F(6), F(0.5),
+                   F(2), F(1), F(2), F(2), F(5)),
+    };
+    assert_true(str_eq(buf_view(&out), arena_concat(&a, families, ARRAY_LEN(families))));
+    arena_deinit(&a);
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(texts_escape_names_as_they_are_asked_to),
         cmocka_unit_test(protobuf_has_native_histograms),
+        cmocka_unit_test(a_name_may_not_begin_with_a_digit_and_quotes_are_escaped),
+        cmocka_unit_test(protobuf_has_the_fields_of_its_schema),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

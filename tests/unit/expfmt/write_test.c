@@ -147,12 +147,39 @@ static void the_client_chooses_the_format(void **state)
     }
 }
 
+static void fewer_labels_come_first_and_a_summary_has_its_quantiles(void **state)
+{
+    (void)state;
+    static const double quantiles[] = { 0.5, 0.99 };
+    static const struct metric_desc mixed[] = {
+        METRIC(GAUGE, struct stats, active, "g", "G.", "b=c,a=ab"),
+        METRIC(GAUGE, struct stats, active, "g", "G.", "c=x,a=a,b=z"),
+        METRIC(GAUGE, struct stats, active, "g", "G.", "a=a,b=z"),
+        METRIC(GAUGE, struct stats, active, "g", "G.", "z=z"),
+        METRIC(GAUGE, struct stats, active, "g", "G.", "y=z"),
+        METRIC_QUANTILES(struct stats, gc, "s", "S.", quantiles),
+    };
+    struct stats stats = { 0 };
+    struct metric_registry *registry = metric_registry_new();
+    struct buf out = { 0 };
+    metric_stats_init(mixed, ARRAY_LEN(mixed), &stats);
+    metric_registry_add(registry, mixed, ARRAY_LEN(mixed), &stats, NULL, NULL);
+    expfmt_write(&out, registry);
+    assert_string_equal(out.p, "# HELP g G.\n# TYPE g gauge\n"
+                               "g{z=\"z\"} 0\ng{y=\"z\"} 0\ng{a=\"a\",b=\"z\"} 0\ng{a=\"ab\",b=\"c\"} 0\ng{a=\"a\",b=\"z\",c=\"x\"} 0\n"
+                               "# HELP s S.\n# TYPE s summary\ns{quantile=\"0.5\"} NaN\ns{quantile=\"0.99\"} NaN\ns_sum 0\ns_count 0\n");
+    metric_registry_free(registry);
+    metric_stats_deinit(mixed, ARRAY_LEN(mixed), &stats);
+    buf_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(text_is_client_golangs, setup, teardown),
         cmocka_unit_test_setup_teardown(a_family_without_series_is_left_out, setup, teardown),
         cmocka_unit_test(the_client_chooses_the_format),
+        cmocka_unit_test(fewer_labels_come_first_and_a_summary_has_its_quantiles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
