@@ -301,6 +301,57 @@ static void a_page_like_the_last_one_allocates_nothing(void **state)
     buf_deinit(&pages[1]);
 }
 
+static enum intake_state read_some(struct world *w, enum expfmt_syntax syntax, struct str body, size_t lines)
+{
+    intake_begin(&w->intake, &(struct intake_page){ &w->rules, &w->cache, &w->store.base, &w->stats, syntax, body, ++w->t, 1000000 });
+    return intake_go_on(&w->intake, lines, &w->err);
+}
+
+#define ROOM "# enough room behind the last sample for it to be read by the short way\n"
+
+static void a_page_is_read_so_many_lines_at_a_time(void **state)
+{
+    struct world *w = *state;
+    for (int page = 0; page < 2; page++) {
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("a 1\nb 1\nc 1\nd 1\ne 1\n" ROOM), 3), INTAKE_MORE);
+        assert_int_equal(w->intake.counts.scraped, 3);
+        assert_int_equal(intake_go_on(&w->intake, 3, &w->err), INTAKE_MORE);
+        assert_true(w->intake.counts.kept == 5 && !w->store.base.options.may_be_refused);
+        assert_int_equal(intake_go_on(&w->intake, 1, &w->err), INTAKE_DONE);
+        assert_int_equal(w->intake.walk.differs, page == 0);
+    }
+}
+
+static void steady_lines_count_towards_the_limit_and_do_not_end(void **state)
+{
+    struct world *w = *state;
+    static const char page[] = "a 1\nb 1\nb 2\nc 1\nd 1\n" ROOM;
+    for (uint64_t limit = 4; limit > 0; limit--) {
+        w->config.limits.samples = 0;
+        assert_true(scrape(w, page) && w->intake.counts.duplicates == 1);
+        w->config.limits.samples = limit;
+        w->store.samples = 0;
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, str_c(page), 99), limit == 4 ? INTAKE_DONE : INTAKE_FAILED);
+        assert_int_equal(w->store.samples, limit);
+        if (limit < 4)
+            scrape(w, "");
+    }
+}
+
+static void comments_that_move_keep_their_families_and_types(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "# TYPE h histogram\n# any\n# HELP g text\n");
+    for (int i = 0; i <= FAMILY_ROUNDS + 1; i++) {
+        assert_true(scrape(w, "# HELP g text\n# any\n# TYPE h histogram\n# unended"));
+        assert_true(w->cache.n == 3 && w->intake.walk.differs == (i == 0));
+    }
+    scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
+    assert_int_equal(w->cache.families_by_name.count, 2);
+    assert_true(w->cache.v[0].ref == 2 && w->cache.v[1].ref == 0 && w->cache.v[2].ref == 1 && w->cache.v[0].type == 0);
+    expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
+}
+
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -319,6 +370,9 @@ int main(void)
         CLAIM(many_families_find_their_places_at_once_and_leave_them_to_others),
         CLAIM(types_are_known_on_pages_that_repeat),
         CLAIM(a_page_like_the_last_one_allocates_nothing),
+        CLAIM(a_page_is_read_so_many_lines_at_a_time),
+        CLAIM(steady_lines_count_towards_the_limit_and_do_not_end),
+        CLAIM(comments_that_move_keep_their_families_and_types),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -133,6 +133,7 @@ static struct str body(void)
     struct buf b = { 0 };
     for (int64_t i = 0; i < scenario_number("series", 0); i++)
         buf_printf(&b, "m%lld 1\n", (long long)(i + scenario_number("from", 0)));
+    buf_fill(&b, '\n', (size_t)scenario_number("blank", 0));
     if (!scenario_has("pb")) {
         buf_str(&b, scenario_more());
         return arena_str_take(scenario_arena(), &b);
@@ -163,7 +164,7 @@ static void say_counts(const struct intake_counts *c)
     scenario_say("%s", arena_str_take(scenario_arena(), &b).p);
 }
 
-/* page [--om] [--pb] [--series=N --from=] [--schema=] [--type-and-unit] [--times=], as the scraping thread takes it */
+/* page [--om] [--pb] [--series=N --from=] [--blank=LINES] [--schema=] [--type-and-unit] [--times=], as the scraping thread takes it */
 static void one_page(void)
 {
     const struct intake_rules rules = { job(),
