@@ -145,6 +145,40 @@ static void random_bytes_are_survived(void **state)
     }
 }
 
+static void a_decoder_stops_behind_the_code_that_fills_its_slice(void **state)
+{
+    (void)state;
+    struct buf packed = { 0 }, out = { 0 };
+    struct err err;
+    lzw_encode(STR("aaaaaaaaaa"), &packed); /* strings of 1, 2, 3 and 4 */
+    struct lzw_decoder *d = lzw_decoder_new(10);
+    buf_c(&out, "kept");
+    assert_true(lzw_decoder_step(d, buf_view(&packed), 3, &out, &err) == LZW_MORE && out.n == 4 + 3);
+    assert_true(lzw_decoder_step(d, buf_view(&packed), 4, &out, &err) == LZW_MORE && out.n == 4 + 10);
+    assert_int_equal(lzw_decoder_step(d, buf_view(&packed), 1, &out, &err), LZW_DONE);
+    assert_string_equal(out.p, "keptaaaaaaaaaa");
+    lzw_decoder_free(d);
+    buf_deinit(&packed);
+    buf_deinit(&out);
+}
+
+static void texts_of_each_length_around_a_wider_code_come_back(void **state)
+{
+    (void)state;
+    char text[300];
+    for (size_t i = 0; i < sizeof text; i++)
+        text[i] = (char)(i < 256 ? 255 - i : 2 * i);
+    for (size_t n = 0; n < sizeof text; n++) {
+        struct buf packed = { 0 }, out = { 0 };
+        struct err err;
+        lzw_encode(str_of(text, n), &packed);
+        assert_int_equal(packed.n, (9 * (n + 2) + (n > 254 ? n - 254 : 0) + 7) / 8);
+        assert_true(lzw_decode(buf_view(&packed), n, &out, &err) && str_eq(buf_view(&out), str_of(text, n)));
+        buf_deinit(&packed);
+        buf_deinit(&out);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -153,6 +187,8 @@ int main(void)
         cmocka_unit_test(a_full_table_is_used_until_the_end),
         cmocka_unit_test(damaged_texts_fail),
         cmocka_unit_test(random_bytes_are_survived),
+        cmocka_unit_test(a_decoder_stops_behind_the_code_that_fills_its_slice),
+        cmocka_unit_test(texts_of_each_length_around_a_wider_code_come_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

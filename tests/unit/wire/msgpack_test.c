@@ -229,6 +229,91 @@ static void what_is_cut_or_claims_too_much_fails(void **state)
     buf_deinit(&deep);
 }
 
+/* Of a value whose first byte is `type` and whose others are 1: what it is, and its bytes. */
+static char kind_of(unsigned type, size_t *bytes)
+{
+    static const char kinds[] = "n?bbsssxxxffuuuuiiiixxxxxsssaamm"; /* from 0xc0 on */
+    static const size_t sizes[] = { 1, 0, 1, 1, 3, 260, 0, 4, 261, 0, 5, 9, 2, 3, 5, 9, 2, 3, 5, 9, 3, 4, 6, 10, 18, 3, 260, 0, 260, 0, 517, 0 };
+    *bytes = type < 0x80 || type >= 0xe0 ? 1 : type < 0x90 ? 1 + 2 * (type & 15) : type < 0xa0 ? 1 + (type & 15) : type < 0xc0 ? 1 + (type & 31) : sizes[type - 0xc0];
+    return type < 0x80 ? 'u' : type < 0x90 ? 'm' : type < 0xa0 ? 'a' : type < 0xc0 ? 's' : type < 0xe0 ? kinds[type - 0xc0] : '-';
+}
+
+static struct msgpack_reader reader;
+
+static struct msgpack_reader *reading(const char *p, size_t n)
+{
+    msgpack_reader_init(&reader, str_of(p, n));
+    return &reader;
+}
+
+static void expect_read(bool ok, bool wanted)
+{
+    assert_int_equal(ok, wanted);
+    assert_int_equal(reader.failed, !wanted);
+}
+
+/* Lengths of four such bytes are more than there is. */
+static void each_type_is_skipped_whole_and_read_only_as_what_it_is(void **state)
+{
+    (void)state;
+    char v[600];
+    memset(v, 1, sizeof v);
+    for (unsigned type = 0; type < 256; type++) {
+        size_t bytes;
+        const char kind = kind_of(type, &bytes);
+        struct str s;
+        uint64_t u;
+        int64_t i;
+        bool b;
+        v[0] = (char)type;
+        expect_read(msgpack_skip(reading(v, sizeof v)), bytes > 0);
+        assert_true(!bytes || reader.rest.n == sizeof v - bytes);
+        for (size_t n = bytes > 20 ? 19 : 0; n <= bytes; n++) {
+            const bool whole = bytes > 0 && n == bytes;
+            expect_read(msgpack_skip(reading(v, n)), whole);
+            expect_read(msgpack_str(reading(v, n), &s), whole && strchr("sn", kind));
+            expect_read(msgpack_u64(reading(v, n), UINT64_MAX, &u), whole && strchr("ui", kind));
+            expect_read(msgpack_i64(reading(v, n), &i), whole && strchr("ui-", kind));
+            expect_read(msgpack_bool(reading(v, n), &b), whole && (kind == 'b' || type < 2));
+            const size_t pairs = msgpack_map(reading(v, n));
+            expect_read(!reader.failed, whole && strchr("mn", kind));
+            assert_int_equal(pairs, reader.failed ? 0 : reader.rest.n / 2);
+            const size_t items = msgpack_array(reading(v, n));
+            expect_read(!reader.failed, whole && strchr("an", kind));
+            assert_int_equal(items, reader.failed ? 0 : reader.rest.n);
+        }
+    }
+}
+
+static void limits_hold_and_a_failure_sticks(void **state)
+{
+    (void)state;
+    char deep[MSGPACK_DEPTH_MAX + 1] = { 0 };
+    int64_t i;
+    memset(deep, 0x91, MSGPACK_DEPTH_MAX);
+    expect_read(msgpack_skip(reading(deep + 1, MSGPACK_DEPTH_MAX)), true);
+    expect_read(msgpack_skip(reading(deep, MSGPACK_DEPTH_MAX + 1)), false);
+    expect_read(msgpack_skip(reading("\xc9\0\0\0\x01xy", 7)), true);
+    assert_true(msgpack_i64(reading("\xe0", 1), &i) && i == -32);
+    expect_read(msgpack_i64(reading("\xcf\x80\0\0\0\0\0\0\0\x01\x01", 11), &i), false);
+    expect_read(msgpack_i64(&reader, &i), false);
+    expect_read(msgpack_skip(&reader), false);
+}
+
+static void other_values_are_written_in_their_shortest_form(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    msgpack_write_nil(&b);
+    msgpack_write_bool(&b, true);
+    msgpack_write_bool(&b, false);
+    msgpack_write_map(&b, 15);
+    msgpack_write_map(&b, 16);
+    msgpack_write_u64(&b, UINT32_MAX);
+    check_bytes(&b, STR("\xc0\xc3\xc2\x8f\xde\x00\x10\xce\xff\xff\xff\xff"));
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -240,6 +325,9 @@ int main(void)
         cmocka_unit_test(a_map_is_walked_in_any_order_past_unknown_keys),
         cmocka_unit_test(counts_of_containers_have_all_sizes),
         cmocka_unit_test(what_is_cut_or_claims_too_much_fails),
+        cmocka_unit_test(each_type_is_skipped_whole_and_read_only_as_what_it_is),
+        cmocka_unit_test(limits_hold_and_a_failure_sticks),
+        cmocka_unit_test(other_values_are_written_in_their_shortest_form),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

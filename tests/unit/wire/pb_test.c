@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/mem.h"
 #include "base/rng.h"
 #include "wire/pb.h"
 
@@ -174,6 +175,65 @@ static void fields_are_found_by_their_number(void **state)
     assert_int_equal(v[1].value, 5);
 }
 
+/* "number:value+bytes " of each field, then "!" for damage; from memory that ends with the message. */
+static void expect_fields(struct str message, const char *wanted)
+{
+    char *memory = mem_dup(message.p, message.n);
+    struct pb_reader r;
+    struct pb_field f = { .value = 9, .bytes = STR("nine") };
+    struct buf b = { 0 };
+    for (pb_reader_init(&r, str_of(memory, message.n)); pb_next_any(&r, &f);)
+        buf_printf(&b, "%u:%llx+%zu ", f.number, (unsigned long long)f.value, f.bytes.n);
+    buf_c(&b, r.failed ? "!" : "");
+    assert_string_equal(buf_view(&b).p, wanted);
+    assert_false(pb_next(&r, &f) || r.rest.n);
+    buf_deinit(&b);
+    mem_free(memory);
+}
+
+static void a_field_may_end_with_its_message_and_has_nothing_of_the_one_before(void **state)
+{
+    (void)state;
+    expect_fields(STR("\x0a\x01x\x11\x01\0\0\0\0\0\0\x02"), "1:0+1 2:200000000000001+0 ");
+    expect_fields(STR("\x1d\x01\0\0\x02\x0a\x00"), "3:2000001+0 1:0+0 ");
+    expect_fields(STR("\x08\x80\x01\x1d\x01\0\0\x02"), "1:80+0 3:2000001+0 ");
+    expect_fields(STR("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"), "1:ffffffffffffffff+0 ");
+    expect_fields(STR("\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02"), "!");
+    expect_fields(STR("\x08\x01\x08"), "1:1+0 !");
+    expect_fields(STR("\x0b\x08"), "!");
+    expect_fields(STR("\x0b\x14\x08\x01"), "!");
+    expect_fields(STR("\x0c\x08\x01"), "!");
+    expect_fields(STR("\x0e\x0a\x00"), "!");
+    assert_int_equal(pb_count(STR("\x08\x01\x10\x01\x08\x01\x08"), 1), 2);
+}
+
+static void groups_go_64_deep(void **state)
+{
+    (void)state;
+    for (size_t depth = 64; depth <= 65; depth++) {
+        struct buf b = { 0 };
+        buf_fill(&b, '\x0b', depth);
+        buf_fill(&b, '\x0c', depth);
+        buf_c(&b, "\x10\x01");
+        expect_fields(buf_view(&b), depth == 64 ? "2:1+0 " : "!");
+        buf_deinit(&b);
+    }
+}
+
+static void a_message_that_overflows_its_buffer_is_not_closed(void **state)
+{
+    (void)state;
+    for (size_t limit = 1; limit <= 131; limit++) {
+        struct buf b = { .limit_bytes = limit };
+        const size_t mark = pb_begin(&b, 1);
+        buf_fill(&b, 'x', 128);
+        pb_end(&b, mark);
+        assert_int_equal(b.overflow, limit < 131);
+        assert_true(b.n < 2 || b.p[1] == (b.overflow ? '\0' : '\x80'));
+        buf_deinit(&b);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -185,6 +245,9 @@ int main(void)
         cmocka_unit_test(groups_are_passed_over),
         cmocka_unit_test(packed_fields_walk_to_their_end),
         cmocka_unit_test(fields_are_found_by_their_number),
+        cmocka_unit_test(a_field_may_end_with_its_message_and_has_nothing_of_the_one_before),
+        cmocka_unit_test(groups_go_64_deep),
+        cmocka_unit_test(a_message_that_overflows_its_buffer_is_not_closed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

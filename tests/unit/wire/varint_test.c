@@ -52,12 +52,25 @@ static void zigzag_keeps_small_numbers_small(void **state)
     assert_true(zigzag_decode(UINT64_MAX) == INT64_MIN);
 }
 
+static void a_text_is_taken_whole_or_not_at_all(void **state)
+{
+    (void)state;
+    struct str rest = STR("\x01x\x00\x02y"), text;
+    uint64_t v;
+    assert_true(uvarint_take_str(&rest, &text) && str_eq(text, STR("x")));
+    assert_true(uvarint_take_str(&rest, &text) && text.n == 0);
+    assert_true(!uvarint_take_str(&rest, &text) && rest.n == 2);
+    rest = STR("\x80");
+    assert_true(!uvarint_take_str(&rest, &text) && !uvarint_take(&rest, &v) && rest.n == 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_size_round_trips),
         cmocka_unit_test(more_than_64_bits_are_refused),
         cmocka_unit_test(zigzag_keeps_small_numbers_small),
+        cmocka_unit_test(a_text_is_taken_whole_or_not_at_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
