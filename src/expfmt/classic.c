@@ -81,7 +81,7 @@ bool classic_convert(struct classic *c, struct arena *a, const struct int_histog
     *fh = NULL;
     if (!c->has_count && c->n > 0)
         c->count = c->v[c->n - 1].count;
-    if (c->n == 0 || !isinf(c->v[c->n - 1].le))
+    if (c->n == 0 || c->v[c->n - 1].le != (double)INFINITY)
         classic_bucket(c, INFINITY, c->count);
     if (c->broken || c->v[c->n - 1].count != c->count)
         return false;
