@@ -72,7 +72,8 @@ static void a_damaged_chunk_adds_nothing(void **state)
         { CHUNK_HISTOGRAM, "16:2 8:0 8:0 0 0 0 0 0 0 f:0", "histogram chunk: ends inside a sample" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_string_equal(decoded((struct encoded_chunk){ .encoding = cases[i].encoding, .bytes = bits_of(cases[i].bits) }, 0, 9), cases[i].says);
+        assert_string_equal(decoded((struct encoded_chunk){ .encoding = cases[i].encoding, .bytes = bits_of(cases[i].bits) }, 0, 9),
+                            cases[i].says);
 }
 
 int main(void)

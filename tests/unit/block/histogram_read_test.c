@@ -50,7 +50,8 @@ static const struct {
       "16:3 8:192 8:255 f:0.75 0  10 001 10 010 0  10 001 10 001 0  10 111 f:4 f:2 f:8 f:2 f:1 f:4 "
       "10 010 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 0 10 64:2251799813685248 11 5:12 6:1 1 "
       "0 0 0 11 5:2 6:61 61:2300213509679480833",
-      "-1: gauge threshold=0.75 zero=2 count=4 sum=8 +0:2,1 -0:4 | 1: gauge threshold=0.75 zero=3 count=6 sum=12 +0:2,1.5 -0:6 | 3: gauge sum=stale" },
+      "-1: gauge threshold=0.75 zero=2 count=4 sum=8 +0:2,1 -0:4 | "
+      "1: gauge threshold=0.75 zero=3 count=6 sum=12 +0:2,1.5 -0:6 | 3: gauge sum=stale" },
     { 2, ONE "8:0 1110 9:-53 10 010 10 001 10 001 10 001 0 0 10 011 0 f:-1 10 001 11110 12:1501" NOTHING "10 010 10 001",
       "0: schema=-53 +1:2 +0:3 bounds=-1,0,1.5" },
     { 2, ONE "8:1 110 6:-4 0 0" NOTHING, "0: schema=-4 threshold=7.074749280333369e-74" },

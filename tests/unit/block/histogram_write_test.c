@@ -73,7 +73,8 @@ static void integer_chunks_hold_deltas_of_deltas(void **state)
 static void float_chunks_hold_a_column_for_each_number(void **state)
 {
     (void)state;
-    assert_bytes(chunk_bytes(FLOAT, "gauge zero=2 count=2 sum=2 +0:2 -0:4 | gauge zero=3 count=3 sum=3 +0:3 -0:6 | gauge count=9 zero=9 sum=stale"),
+    assert_bytes(chunk_bytes(FLOAT, "gauge zero=2 count=2 sum=2 +0:2 -0:4 | gauge zero=3 count=3 sum=3 +0:3 -0:6 |"
+                                    "gauge count=9 zero=9 sum=stale"),
                  bits_of("16:3 8:192 8:0 0  10 001 10 001 0  10 001 10 001 0" T100 "f:2 f:2 f:2 f:2 f:4 "
                          "110 6:10 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 11 5:12 6:1 1 "
                          "110 6:10 11 5:1 6:12 12:2049 11 5:1 6:12 12:2049 11 5:2 6:61 61:2304717109306851329"));
@@ -234,7 +235,8 @@ static void the_newest_sample_is_known_without_reading(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "reset schema=1 threshold=2 +0:1,1 -1:1 | schema=1 threshold=2 zero=3 count=4 sum=5 +0:6,7 -1:8", "schema=1 threshold=2 zero=3 count=4 sum=5 +0:6,7 -1:8" },
+        { "reset schema=1 threshold=2 +0:1,1 -1:1 | schema=1 threshold=2 zero=3 count=4 sum=5 +0:6,7 -1:8",
+          "schema=1 threshold=2 zero=3 count=4 sum=5 +0:6,7 -1:8" },
         { "gauge schema=-53 +1:2 bounds=1,2", "gauge schema=-53 +1:2 bounds=1,2" },
         { "schema=1 count=1 +0:1 | sum=stale", "sum=stale" },
     };

@@ -94,7 +94,8 @@ static void every_member_is_written_as_prometheus_writes_it(void **state)
 {
     (void)state;
     static const char whole[] =
-        "{\n\t\"ulid\": \"" A "\",\n\t\"minTime\": 1,\n\t\"maxTime\": 2,\n\t\"stats\": {\n\t\t\"numFloatSamples\": 1,\n\t\t\"numTombstones\": 6\n\t},\n"
+        "{\n\t\"ulid\": \"" A "\",\n\t\"minTime\": 1,\n\t\"maxTime\": 2,\n"
+        "\t\"stats\": {\n\t\t\"numFloatSamples\": 1,\n\t\t\"numTombstones\": 6\n\t},\n"
         "\t\"compaction\": {\n\t\t\"level\": 3,\n\t\t\"sources\": [\n\t\t\t\"" A "\",\n\t\t\t\"" B "\"\n\t\t],\n\t\t\"deletable\": true,\n"
         "\t\t\"parents\": [\n\t\t\t{\n\t\t\t\t\"ulid\": \"" B "\",\n\t\t\t\t\"minTime\": 3,\n\t\t\t\t\"maxTime\": 4\n\t\t\t},\n"
         "\t\t\t{\n\t\t\t\t\"ulid\": \"" A "\",\n\t\t\t\t\"minTime\": 5,\n\t\t\t\t\"maxTime\": 6\n\t\t\t}\n\t\t],\n\t\t\"failed\": true,\n"

@@ -26,7 +26,8 @@ static void decoding_appends_what_is_in_range_and_not_deleted(void **state)
 {
     (void)state;
     static const char *const chunks[] = {
-        "9=1 10=2 19=3 20=4 30=5 31=6 50=7 60=8 61=9", "9=h1 10=h2 20=h3 60=h4 61=h5", "10=F1 50=F2 51=F3", "20=1 21=2", "20=h1 21=h2", "11=stale",
+        "9=1 10=2 19=3 20=4 30=5 31=6 50=7 60=8 61=9", "9=h1 10=h2 20=h3 60=h4 61=h5", "10=F1 50=F2 51=F3",
+        "20=1 21=2", "20=h1 21=h2", "11=stale",
     };
     struct raw_samples s = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(chunks); i++) {

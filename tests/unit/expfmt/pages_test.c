@@ -160,7 +160,8 @@ static void say_page(struct str page)
 static void add_line(struct buf *page, struct str line)
 {
     if (w.syntax == EXPFMT_SYNTAX_PROTOBUF) {
-        buf_str(page, scenario_has("bare") ? pb_of_text(line) : str_from(pb_of_text(arena_printf(scenario_arena(), "1{%.*s}", STR_ARG(line))), 1));
+        buf_str(page, scenario_has("bare") ? pb_of_text(line)
+                                           : str_from(pb_of_text(arena_printf(scenario_arena(), "1{%.*s}", STR_ARG(line))), 1));
         return;
     }
     while (line.n)
@@ -198,6 +199,7 @@ static void end(void)
 int main(void)
 {
     static const struct scenario_verb verbs[] = { { "text", read_pages }, { "openmetrics", read_pages }, { "protobuf", read_pages }, { 0 } };
-    static const char *const paths[] = { "tests/unit/expfmt/text.scn", "tests/unit/expfmt/protobuf.scn", "tests/unit/expfmt/histograms.scn", NULL };
+    static const char *const paths[] = { "tests/unit/expfmt/text.scn", "tests/unit/expfmt/protobuf.scn",
+                                         "tests/unit/expfmt/histograms.scn", NULL };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

@@ -57,7 +57,8 @@ static void expect(const char *const (*cases)[3], size_t n)
     "body_size_limit: " #n "1B, sample_limit: " #n "2, target_limit: " #n "3, label_limit: " #n "4, label_name_length_limit: " #n "5, " \
     "label_value_length_limit: " #n "6, keep_dropped_targets: " #n "7"
 #define SWITCHES(v) \
-    "scrape_native_histograms: " #v ", always_scrape_classic_histograms: " #v ", convert_classic_histograms_to_nhcb: " #v ", extra_scrape_metrics: " #v
+    "scrape_native_histograms: " #v ", always_scrape_classic_histograms: " #v ", convert_classic_histograms_to_nhcb: " #v \
+    ", extra_scrape_metrics: " #v
 #define LEGACY "metric_name_validation_scheme: legacy"
 
 static void a_job_inherits_what_it_leaves_open(void **state)

@@ -24,7 +24,8 @@ static struct labels labels_of(const char *text)
 
 static void expect(struct scrape_config config, const char *target, const char *exposed, const char *wanted)
 {
-    static const char *const fates[] = { [SERIES_KEPT] = "", [SERIES_DROPPED] = "dropped", [SERIES_REFUSED] = "refused: ", [SERIES_TOO_WIDE] = "too wide: " };
+    static const char *const fates[] = { [SERIES_KEPT] = "", [SERIES_DROPPED] = "dropped", [SERIES_REFUSED] = "refused: ",
+                                         [SERIES_TOO_WIDE] = "too wide: " };
     struct labels ls;
     struct err err = { 0 };
     struct buf b = { 0 };

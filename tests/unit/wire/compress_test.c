@@ -170,9 +170,10 @@ static void the_first_byte_of_a_snappy_block_is_that_of_its_first_literal(void *
         struct str block;
         bool has;
     } cases[] = {
-        { STR_INIT("\x01\x00x"), true },     { STR_INIT("\x80\x01\xecx"), true },  { STR_INIT("\x01\xf0-x"), true }, { STR_INIT("\x01\xfc----x"), true },
-        { STR_INIT("\x01\xfc----"), false }, { STR_INIT("\x01\x01x"), false },     { STR_INIT("\x01\x02x"), false }, { STR_INIT("\x00\x00x"), false },
-        { STR_INIT("\x01"), false },         { STR_INIT("\x80\x80\x80"), false },
+        { STR_INIT("\x01\x00x"), true },     { STR_INIT("\x80\x01\xecx"), true },  { STR_INIT("\x01\xf0-x"), true },
+        { STR_INIT("\x01\xfc----x"), true }, { STR_INIT("\x01\xfc----"), false },  { STR_INIT("\x01\x01x"), false },
+        { STR_INIT("\x01\x02x"), false },    { STR_INIT("\x00\x00x"), false },     { STR_INIT("\x01"), false },
+        { STR_INIT("\x80\x80\x80"), false },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         char *memory = mem_dup(cases[i].block.p, cases[i].block.n);

@@ -234,7 +234,11 @@ static char kind_of(unsigned type, size_t *bytes)
 {
     static const char kinds[] = "n?bbsssxxxffuuuuiiiixxxxxsssaamm"; /* from 0xc0 on */
     static const size_t sizes[] = { 1, 0, 1, 1, 3, 260, 0, 4, 261, 0, 5, 9, 2, 3, 5, 9, 2, 3, 5, 9, 3, 4, 6, 10, 18, 3, 260, 0, 260, 0, 517, 0 };
-    *bytes = type < 0x80 || type >= 0xe0 ? 1 : type < 0x90 ? 1 + 2 * (type & 15) : type < 0xa0 ? 1 + (type & 15) : type < 0xc0 ? 1 + (type & 31) : sizes[type - 0xc0];
+    *bytes = type < 0x80 || type >= 0xe0 ? 1
+             : type < 0x90               ? 1 + 2 * (type & 15)
+             : type < 0xa0               ? 1 + (type & 15)
+             : type < 0xc0               ? 1 + (type & 31)
+                                         : sizes[type - 0xc0];
     return type < 0x80 ? 'u' : type < 0x90 ? 'm' : type < 0xa0 ? 'a' : type < 0xc0 ? 's' : type < 0xe0 ? kinds[type - 0xc0] : '-';
 }
 
