@@ -352,6 +352,38 @@ static void comments_that_move_keep_their_families_and_types(void **state)
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
 }
 
+static void lines_that_are_expected_are_not_taken_apart_again(void **state)
+{
+    struct world *w = *state;
+    for (int page = 0; page < 2; page++) {
+        assert_int_equal(read_some(w, EXPFMT_SYNTAX_TEXT, STR("# TYPE a summary\na{b=\"1\"} 1 5\n"), 2), INTAKE_MORE);
+        assert_int_equal(w->intake.parser.type, EXPFMT_SUMMARY);
+        assert_int_equal(w->intake.parser.family.n, page == 0);
+        assert_int_equal(w->intake.parser.spans_known, page == 0);
+        assert_int_equal(intake_go_on(&w->intake, 1, &w->err), INTAKE_DONE);
+    }
+}
+
+static void a_dropped_line_is_no_series_and_stays_known_through_a_flush(void **state)
+{
+    struct world *w = *state;
+    struct relabel_rule rule = { .has_regex = true, .regex_text = STR(".*"), .has_action = true, .action_text = STR("labeldrop") };
+    struct buf page = { 0 };
+    assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &w->err));
+    w->config.metric_relabel = &rule;
+    w->config.metric_relabel_count = 1;
+    scrape(w, "# old\n# any\na 1\nb 1\n");
+    assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series == 0 && !w->intake.walk.differs);
+    buf_c(&page, "# any\nb 1\n");
+    for (int i = 0; i < 1005; i++)
+        buf_printf(&page, "m%d 1\n", i);
+    buf_c(&page, "broken\n");
+    assert_false(scrape_text(w, buf_view(&page)));
+    assert_true(counter_get(&w->stats.cache_flushed) == 1 && w->cache.n == 2 + 1005);
+    buf_deinit(&page);
+    relabel_rule_deinit(&rule);
+}
+
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -373,6 +405,8 @@ int main(void)
         CLAIM(a_page_is_read_so_many_lines_at_a_time),
         CLAIM(steady_lines_count_towards_the_limit_and_do_not_end),
         CLAIM(comments_that_move_keep_their_families_and_types),
+        CLAIM(lines_that_are_expected_are_not_taken_apart_again),
+        CLAIM(a_dropped_line_is_no_series_and_stays_known_through_a_flush),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -193,6 +193,48 @@ static void targets_are_relabeled_limited_and_shown(void **state)
     relabel_rule_deinit(&rule);
 }
 
+static void tell_places(void *arg, const struct scrape_pool_view *v)
+{
+    struct world *w = arg;
+    for (const struct pool_target *p = v->active; p < v->active + v->active_count; p++)
+        buf_printf(&w->told, "%.*s@%u.%u ", STR_ARG(labels_get(p->target->labels, STR("__address__"))), p->place.group, p->place.at);
+    buf_c(&w->told, "dropped");
+    for (size_t i = 0; i < v->dropped_count; i++)
+        buf_printf(&w->told, " %u.%u", v->dropped[i].group, v->dropped[i].at);
+}
+
+static void a_group_that_was_dropped_whole_is_not_relabeled_again(void **state)
+{
+    struct world *w = *state;
+    static const struct str source = STR_INIT("__address__");
+    struct relabel_rule rule = { .source_labels = &source, .source_labels_count = 1, .has_regex = true, .regex_text = STR("x.*"),
+                                 .has_action = true, .action_text = STR("drop") };
+    struct label v[] = { { source, STR("x1") }, { source, STR("x2") }, { source, STR("x3") }, { source, STR("a") } };
+    const struct labels targets[] = { { v, 1 }, { v + 1, 1 }, { v + 2, 1 }, { v + 3, 1 } };
+    const struct target_group *groups[] = {
+        target_group_new(&(struct target_group){ .source = STR("0"), .targets = targets + 2, .targets_count = 2 }),
+        target_group_new(&(struct target_group){ .source = STR("1"), .targets = targets, .targets_count = 2 }),
+    };
+    struct scrape_config *c = config(w, "j");
+    struct err err;
+    assert_true(relabel_rule_prepare(&rule, NAMES_UTF8, &err));
+    c->relabel = &rule;
+    c->relabel_count = 1;
+    apply(w, c);
+    static const char *const told[] = { "+a a@0.1 dropped 0.0 1.0 1.1", "+x3 x3@0.0 a@0.1 dropped 1.0 1.1", "x3@0.0 a@0.1 dropped 1.0 1.1" };
+    for (size_t i = 0; i < ARRAY_LEN(told); i++) {
+        const struct target_set *set = target_set_new(groups, 2);
+        scrape_pools_update(w->pools, STR("j"), set);
+        target_set_release(set);
+        scrape_pools_read(w->pools, tell_places, w);
+        expect(w, told[i]);
+        c->relabel_count = 0; /* behind the pools' back */
+    }
+    target_group_release(groups[0]);
+    target_group_release(groups[1]);
+    relabel_rule_deinit(&rule);
+}
+
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -202,6 +244,7 @@ int main(void)
         CLAIM(what_was_dropped_is_looked_at_when_it_or_the_job_changes),
         CLAIM(a_reload_keeps_what_it_can),
         CLAIM(targets_are_relabeled_limited_and_shown),
+        CLAIM(a_group_that_was_dropped_whole_is_not_relabeled_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
