@@ -199,6 +199,21 @@ static void the_merged_block_spans_its_parents_and_has_their_sources(void **stat
     block_meta_deinit(&y.meta);
 }
 
+static bool note_memory(void *text, const struct chunk_list *in, struct chunk_list *out, struct err *err)
+{
+    buf_c(text, out->arena->used_bytes ? "used " : "free ");
+    return chunk_list_add(out, in->v, err);
+}
+
+static void memory_is_that_of_one_series(void **state)
+{
+    (void)state;
+    struct buf text = { 0 };
+    given("a=1: 1=1; a=2: 1=1");
+    merged(0, 10, (struct compact_options){ .rewrite = note_memory, .arg = &text });
+    assert_string_equal(taken(&text), "free free ");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -211,6 +226,7 @@ int main(void)
         CLAIM(pages_of_the_index_go_behind_the_merge),
         CLAIM(pages_of_chunks_go_once_their_series_is_written),
         CLAIM(the_merged_block_spans_its_parents_and_has_their_sources),
+        CLAIM(memory_is_that_of_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,8 @@
 #include "base/num.h"
 #include "base/rng.h"
 #include "expfmt/parse.h"
+#include "expfmt/starts.h"
+#include "lib/alloc_count.h"
 
 #include <stdio.h>
 
@@ -310,6 +312,50 @@ static void labels_and_the_texts_of_errors_are_bounded(void **state)
     buf_deinit(&page);
 }
 
+/* Of a page that has `head` and then `pair` so many times. */
+static uint64_t allocations(enum expfmt_syntax syntax, struct str head, struct str pair, int times)
+{
+    struct expfmt_parser p = { 0 };
+    struct expfmt_starts starts;
+    struct buf page = { 0 };
+    struct err err;
+    enum expfmt_entry e = EXPFMT_COMMENT;
+    buf_str(&page, head);
+    while (times--)
+        buf_str(&page, pair);
+    buf_c(&page, syntax == EXPFMT_SYNTAX_OPENMETRICS ? "# EOF\n" : "");
+    const uint64_t before = alloc_count();
+    expfmt_starts_init(&starts);
+    expfmt_parser_init(&p, syntax, buf_view(&page));
+    expfmt_parser_nhcb(&p, false);
+    expfmt_starts_begin(&starts, &p);
+    while (e != EXPFMT_END)
+        assert_true(expfmt_next(&p, &e, &err));
+    const uint64_t n = alloc_count() - before;
+    const size_t times_bytes = starts.times.used_bytes;
+    expfmt_starts_begin(&starts, &p);
+    assert_int_equal(starts.times.used_bytes, times_bytes);
+    expfmt_starts_deinit(&starts);
+    expfmt_parser_deinit(&p);
+    buf_deinit(&page);
+    return n;
+}
+
+static void memory_does_not_grow_with_the_page(void **state)
+{
+    (void)state;
+    static const struct {
+        enum expfmt_syntax syntax;
+        struct str head, pair;
+    } cases[] = {
+        { EXPFMT_SYNTAX_OPENMETRICS, STR_INIT("# TYPE h histogram\nh_created 1\n"), STR_INIT("h_count{a=\"1\"} 1\nh_count{a=\"2\"} 1\n") },
+        { EXPFMT_SYNTAX_PROTOBUF, STR_INIT(""), STR_INIT("\x07\x0a\x01m\x22\x00\x22\x00") },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        assert_int_equal(allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2),
+                         allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2000));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -323,6 +369,7 @@ int main(void)
         cmocka_unit_test(a_known_series_is_hit_if_its_value_follows),
         cmocka_unit_test(only_a_known_series_with_a_plain_number_is_passed_over),
         cmocka_unit_test(labels_and_the_texts_of_errors_are_bounded),
+        cmocka_unit_test(memory_does_not_grow_with_the_page),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

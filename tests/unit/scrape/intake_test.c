@@ -384,6 +384,15 @@ static void a_dropped_line_is_no_series_and_stays_known_through_a_flush(void **s
     relabel_rule_deinit(&rule);
 }
 
+static void memory_is_that_of_one_series(void **state)
+{
+    struct world *w = *state;
+    scrape(w, "a 1\n");
+    const size_t bytes = w->intake.memory.used_bytes;
+    scrape(w, "b 1\nc 1\n");
+    assert_int_equal(w->intake.memory.used_bytes, bytes);
+}
+
 #define CLAIM(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 int main(void)
@@ -407,6 +416,7 @@ int main(void)
         CLAIM(comments_that_move_keep_their_families_and_types),
         CLAIM(lines_that_are_expected_are_not_taken_apart_again),
         CLAIM(a_dropped_line_is_no_series_and_stays_known_through_a_flush),
+        CLAIM(memory_is_that_of_one_series),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

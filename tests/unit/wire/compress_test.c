@@ -277,6 +277,24 @@ static void what_is_written_ends_as_a_c_string(void **state)
     }
 }
 
+static void a_packer_works_at_its_level(void **state)
+{
+    (void)state;
+    struct buf text = { 0 }, packed[2] = { { 0 }, { 0 } };
+    struct rng rng;
+    rng_seed(&rng, 5);
+    fill(&rng, &text, 20000, 16);
+    for (int fast = 0; fast < 2; fast++) {
+        struct zstd_packer *z = zstd_packer_new(fast ? -5 : 1);
+        zstd_packer_write(z, buf_view(&text), true, &packed[fast]);
+        zstd_packer_free(z);
+    }
+    assert_true(packed[0].n < packed[1].n);
+    buf_deinit(&packed[0]);
+    buf_deinit(&packed[1]);
+    buf_deinit(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -289,6 +307,7 @@ int main(void)
         cmocka_unit_test(a_refusal_says_why_and_leaves_a_text_that_ends),
         cmocka_unit_test(each_piece_comes_out_whole_and_a_text_is_unpacked_slice_by_slice),
         cmocka_unit_test(what_is_written_ends_as_a_c_string),
+        cmocka_unit_test(a_packer_works_at_its_level),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
