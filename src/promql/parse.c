@@ -126,6 +126,8 @@ struct promql_node *parse_number(struct parser *p, bool in_duration)
 
 /* ---- labels and selectors ---- */
 
+#define GROUPING_MAX 512 /* each name is compared with each of another list, and with each label of each series */
+
 static bool parse_grouping(struct parser *p, struct str_list *out)
 {
     struct str *v = ARENA_NEW(p->a, struct str);
@@ -142,6 +144,8 @@ static bool parse_grouping(struct parser *p, struct str_list *out)
         } else if (t->kind != T_IDENTIFIER && t->kind != T_METRIC_IDENTIFIER && (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
             return parse_unexpected(p, "grouping opts", "label");
         }
+        if (n == GROUPING_MAX)
+            return parse_fail(p, t->start, "more than %d labels for grouping", GROUPING_MAX);
         parse_next(p);
         ARENA_RESERVE(p->a, v, capacity, n + 1);
         v[n++] = name;

@@ -245,29 +245,22 @@ static void indent(struct buf *out, int level)
 {
     buf_fill(out, ' ', 2 * (size_t)level);
 }
-/* Fits on a line at this level (upstream counts the bytes of the text alone). */
-static bool fits(const struct promql_node *n)
-{
-    struct buf b = { 0 };
-    promql_print(&b, n);
-    bool short_enough = b.n <= LINE_MAX_CHARS;
-    buf_deinit(&b);
-    return short_enough;
-}
 
-static void pretty(struct buf *out, const struct promql_node *n, int level);
+static bool pretty(struct buf *out, const struct promql_node *n, int level);
 
-static void pretty_long(struct buf *out, const struct promql_node *n, int level)
+/* With each child on lines of its own. True: none needed more than one. */
+static bool pretty_long(struct buf *out, const struct promql_node *n, int level)
 {
+    bool fit = true;
     switch (n->kind) {
     case NODE_BINARY:
-        pretty(out, n->u.binary.l, level + 1);
+        fit = pretty(out, n->u.binary.l, level + 1);
         buf_byte(out, '\n');
         indent(out, level);
         buf_str(out, promql_op_text(n->u.binary.op));
         print_matching(out, n);
         buf_byte(out, '\n');
-        pretty(out, n->u.binary.r, level + 1);
+        fit &= pretty(out, n->u.binary.r, level + 1);
         break;
     case NODE_PAREN:
     case NODE_CALL:
@@ -277,19 +270,20 @@ static void pretty_long(struct buf *out, const struct promql_node *n, int level)
         buf_c(out, "(\n");
         for (size_t i = 0; promql_child(n, i); i++) {
             buf_c(out, i ? ",\n" : "");
-            pretty(out, promql_child(n, i), level + 1);
+            fit &= pretty(out, promql_child(n, i), level + 1);
         }
         buf_byte(out, '\n');
         indent(out, level);
         buf_byte(out, ')');
         break;
     case NODE_SUBQUERY:
-        pretty(out, n->u.subquery.expr, level);
+        fit = pretty(out, n->u.subquery.expr, level);
         print_subquery_tail(out, n);
         break;
     case NODE_UNARY: {
-        struct buf inner = { 0 };
-        pretty(&inner, n->u.unary.expr, level);
+        struct buf inner = { .limit_bytes = out->limit_bytes };
+        fit = pretty(&inner, n->u.unary.expr, level);
+        out->overflow |= inner.overflow;
         indent(out, level);
         buf_byte(out, n->u.unary.minus ? '-' : '+');
         buf_str(out, str_trim(buf_view(&inner)));
@@ -305,16 +299,26 @@ static void pretty_long(struct buf *out, const struct promql_node *n, int level)
         promql_print(out, n);
         break;
     }
+    return fit;
 }
 
-static void pretty(struct buf *out, const struct promql_node *n, int level)
+/* True: it fits on a line (upstream counts the bytes of the text alone). From the leaves up, so that a long one is printed once, and not
+ * for each node above it. */
+static bool pretty(struct buf *out, const struct promql_node *n, int level)
 {
-    if (!fits(n)) {
-        pretty_long(out, n, level);
-        return;
+    const size_t start = out->n;
+    if (!pretty_long(out, n, level))
+        return false;
+    struct buf line = { 0 };
+    promql_print(&line, n);
+    const bool fits = line.n <= LINE_MAX_CHARS;
+    if (fits) {
+        buf_truncate(out, start);
+        indent(out, level);
+        buf_str(out, buf_view(&line));
     }
-    indent(out, level);
-    promql_print(out, n);
+    buf_deinit(&line);
+    return fits;
 }
 
 void promql_print_pretty(struct buf *out, const struct promql_node *n)

@@ -392,6 +392,16 @@ def the_matchers_of_a_selector_are_bounded():
             assert got[0] == status and text in got[1], (matcher, n, got)
 
 
+def a_deep_query_is_formatted_in_one_pass():
+    server = with_a_store()
+    wide = "label_join(m" + ',"a"' * 1000 + ")"
+    for text, status in (("abs(" * 990 + 'm{a="' + "\x01" * 300000 + '"}' + ")" * 990, 200), ('m{a="' + "\x01" * 300000 + '"}' + "+1" * 990, 200),
+                         ("abs(" * 900 + "+".join([wide] * 10) + ")" * 900, 400)):
+        got = call(server.port, "POST", "/api/v1/format_query", urllib.parse.urlencode({"query": text}).encode(),
+                   {"Content-Type": "application/x-www-form-urlencoded"}, timeout=10)
+        assert got[0] == status and (status == 200 or b"formatted, it has more than" in got[2]), (got[0], got[2][:200])
+
+
 def label_replace_is_bounded_like_a_selector():
     server = with_a_store()
     one = "".join(c + "{0,1000}" for c in "abcdefgh")
@@ -610,7 +620,7 @@ if __name__ == "__main__":
           certificates_that_a_plain_port_cannot_ask_for_let_nobody_in, who_guesses_learns_nothing_from_remembered_passwords,
           costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
           a_costly_expression_is_not_tried_on_a_huge_label, the_matchers_of_a_selector_are_bounded, label_replace_is_bounded_like_a_selector,
-          a_costly_filter_takes_turns_with_other_requests,
+          a_costly_filter_takes_turns_with_other_requests, a_deep_query_is_formatted_in_one_pass,
           the_expressions_of_a_posted_group_are_bounded_together, endless_templates_hold_up_neither_changes_nor_the_stop,
           an_open_port_offers_all_but_what_needs_a_flag, who_has_a_password_may_do_all_also_from_another_site,
           a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox, the_grpc_port_asks_for_no_password, replicas_are_not_asked_over_tls,

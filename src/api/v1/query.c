@@ -111,12 +111,16 @@ void v1_format_query(struct api_call *c)
 {
     if (!v1_query_param(c, BAD_QUERY))
         return;
-    struct buf text = { 0 };
+    struct buf text = { .limit_bytes = 8 * PROMQL_TEXT_MAX }; /* indentation can make hundreds of times the query */
     struct json_writer w;
     promql_print_pretty(&text, promql_root(c->job->expr));
-    v1_begin(c, &w);
-    jw_str(&w, buf_view(&text));
-    v1_end(c, &w);
+    if (text.overflow) {
+        v1_bad(c, BAD_QUERY "formatted, it has more than %zu bytes", text.limit_bytes);
+    } else {
+        v1_begin(c, &w);
+        jw_str(&w, buf_view(&text));
+        v1_end(c, &w);
+    }
     buf_deinit(&text);
 }
 

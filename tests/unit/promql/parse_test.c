@@ -174,6 +174,7 @@ static void each_bound_takes_its_last_and_refuses_the_next(void **state)
         { { "x[", "(", "1", ")", "]" }, PROMQL_DEPTH_MAX - 2, "1:1002: parse error: " TOO_DEEP },
         { { "x[", "1+", "1", "", "]" }, PROMQL_DEPTH_MAX - 1, "1:3: parse error: " TOO_DEEP },
         { { "sort_by_label(x", ",``", ")", "", "" }, 1023, "1:3086: parse error: more than 1024 arguments" },
+        { { "x+on(", "a,", ")y", "", "" }, 512, "1:1030: parse error: more than 512 labels for grouping" },
         { { "x", "        ", "       ", "", "" }, PROMQL_TEXT_MAX / 8 - 1, "query is too long: 1048584 bytes, at most 1048576" },
     };
     (void)state;
