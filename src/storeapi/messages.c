@@ -17,6 +17,8 @@ static bool damaged(struct err *err)
 
 /* ---- requests ---- */
 
+enum { WITHOUT_MAX = 512, SHARD_BYTES_MAX = 8192 }; /* each label of each series is looked for in them */
+
 const struct str store_question_methods[STORE_QUESTIONS] = {
     [STORE_ASKS_SERIES] = STR_INIT("/thanos.Store/Series"),
     [STORE_ASKS_NAMES] = STR_INIT("/thanos.Store/LabelNames"),
@@ -88,6 +90,8 @@ bool store_request_read(struct arena *a, enum store_question kind, struct str me
             read_series_field(&f, out);
         }
     }
+    if (out->without.n > WITHOUT_MAX || out->shard_of.n > SHARD_BYTES_MAX)
+        return err_set(err, ERR_INVALID, "too many labels in without_replica_labels or shard_info");
     return !pb.failed || damaged(err);
 }
 

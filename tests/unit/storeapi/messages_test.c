@@ -58,6 +58,27 @@ static void requests_are_read(void **state)
     arena_deinit(&a);
 }
 
+static void lists_of_labels_in_a_request_are_bounded(void **state)
+{
+    static const char zeros[8193];
+    struct arena a;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t more = 0; more < 2; more++) {
+        struct buf without = { 0 }, shard = { 0 };
+        struct store_request q;
+        struct err err;
+        for (size_t i = 0; i < 512 + more; i++)
+            pb_write_str(&without, 14, STR("a"));
+        pb_write_str(&shard, 13, str_of(zeros, 8192 + more));
+        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&without), &q, &err), !more);
+        assert_int_equal(store_request_read(&a, STORE_ASKS_SERIES, buf_view(&shard), &q, &err), !more);
+        buf_deinit(&without);
+        buf_deinit(&shard);
+    }
+    arena_deinit(&a);
+}
+
 static void series_are_written_and_read(void **state)
 {
     const struct label l[] = { { STR("__name__"), STR("up") }, { STR("job"), STR("x") } };
@@ -252,6 +273,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_are_read),
+        cmocka_unit_test(lists_of_labels_in_a_request_are_bounded),
         cmocka_unit_test(series_are_written_and_read),
         cmocka_unit_test(who_a_store_is),
         cmocka_unit_test(shards_share_the_series),
