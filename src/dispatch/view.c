@@ -13,7 +13,6 @@
 
 #include "base/mem.h"
 
-enum { SILENCES_SHOWN_MAX = 4096 };
 static const uint32_t PREFETCH_AHEAD = 16; /* what slots point at lies scattered over memory */
 
 struct row_block {
@@ -39,7 +38,7 @@ struct maker {
     struct dispatch *d;
     struct view_cache *c;
     struct wire_time now, valid_until;
-    struct str *ids;  /* SILENCES_SHOWN_MAX of them */
+    struct str ids[SILENCER_IDS_MAX];
     uint32_t *row_of; /* by slot index; NULL: groups are not asked for */
 };
 
@@ -92,8 +91,7 @@ static void set_alert(struct view_cache *c, size_t i, struct dispatch_alert_row 
 static void set_silences(struct maker *m, struct dispatch_alert_row *row, struct alert_slot *s)
 {
     struct arena *a = &m->c->view.arena;
-    size_t n = silencer_query(m->d->silencer, m->now, s, m->ids, SILENCES_SHOWN_MAX);
-    n = n > SILENCES_SHOWN_MAX ? SILENCES_SHOWN_MAX : n;
+    size_t n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
     row->silenced_by_count = (uint32_t)n;
     row->silenced_by = NULL;
     if (n == 0)
@@ -223,13 +221,11 @@ static void make(struct dispatch *d, struct view_cache *c, struct wire_time now,
     c->view.receivers = notify_receivers_retain(d->config.receivers);
     c->router = router_retain(d->router);
     struct maker m = { .d = d, .c = c, .now = now, .valid_until = silence_store_next_edge(d->silences, now) };
-    m.ids = mem_alloc_array(SILENCES_SHOWN_MAX, sizeof *m.ids);
     if (groups)
         m.row_of = mem_alloc_array(alert_store_slots(d->alerts), sizeof *m.row_of);
     set_alerts(&m);
     if (groups)
         set_groups(&m);
-    mem_free(m.ids);
     mem_free(m.row_of);
     c->valid_until = m.valid_until;
     c->alerts_version = alert_store_version(d->alerts);

@@ -167,7 +167,8 @@ bool silencer_pending(const struct silencer *sl); /* is there anything for silen
 /* Matches silences that came since, touching at most about slots_max alerts; true while there is more to do. */
 bool silencer_step(struct silencer *sl, size_t slots_max);
 /* The active silences that mute this alert, ordered by id: ids borrowed until the next change. Returns their number
- * (ids_max caps what is written). ids may be NULL with ids_max 0. */
+ * (ids_max caps what is written); where more than SILENCER_IDS_MAX match, some of them. ids may be NULL with ids_max 0. */
+#define SILENCER_IDS_MAX 256
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s, struct str *ids, size_t ids_max);
 const struct silence *silencer_get(const struct silencer *sl, struct str id); /* as silence_store_get() */
 

@@ -7,7 +7,9 @@
  * M3  A queued entry leaves the queue when every listed slot that has a list has been looked at: those that the alert
  *     store's label index names, or, if it names too many or no matcher is exact, all, in order of index, in slices. A
  *     slot that is listed behind the cursor has no list yet, and finds the entry in the silences' index when it is asked.
- * M4  Entries that are dead are taken out when a query meets them. */
+ * M4  Entries that are dead are taken out when a query meets them.
+ * M5  A list that would pass SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It serves while one of its entries is active;
+ *     then it is made anew, of active ones. */
 #include "base/mem.h"
 #include "silence/store_int.h"
 
@@ -16,7 +18,8 @@ static const size_t FRESH_TESTED_MAX = 8;   /* more are looked up in the index *
 static const size_t SLOTS_PER_CANDIDATE = 4;/* what a candidate costs, in slots walked over */
 
 struct memo {
-    uint32_t n, capacity;
+    uint16_t n, capacity;
+    bool partial;
     struct entry *v[];
 };
 static const struct memo none; /* a list without entries */
@@ -82,15 +85,20 @@ static void memo_add(void *slot, struct entry *e)
 {
     struct alert_slot *s = slot;
     struct memo *m = memo_of(s);
-    uint32_t at = m->n;
+    uint16_t at = m->n;
+    if (m->partial)
+        return;
     for (uint32_t i = 0; i < m->n; i++)
         if (m->v[i] == e)
             return;
+    if (m->n == SILENCER_IDS_MAX) {
+        m->partial = true;
+        return;
+    }
     if (m->n == m->capacity) {
-        uint32_t capacity = m->capacity ? m->capacity * 2 : 1;
+        uint16_t capacity = m->capacity ? (uint16_t)(m->capacity * 2) : 1;
         m = mem_realloc(m == &none ? NULL : m, sizeof *m + capacity * sizeof(struct entry *));
-        m->capacity = capacity;
-        m->n = at;
+        *m = (struct memo){ .n = at, .capacity = capacity };
         s->memo[ALERT_MEMO_SILENCE] = m;
     }
     while (at > 0 && str_cmp(m->v[at - 1]->value->id, e->value->id) > 0) {
@@ -112,7 +120,7 @@ static struct labels labels_of(struct silencer *sl, const struct alert_slot *s)
 
 static void offer(struct silencer *sl, struct alert_slot *s, struct entry *e)
 {
-    if (memo_of(s) && silence_matches(e->value, labels_of(sl, s)))
+    if (memo_of(s) && !memo_of(s)->partial && silence_matches(e->value, labels_of(sl, s)))
         memo_add(s, e);
 }
 
@@ -214,7 +222,7 @@ static struct memo *memo_complete(struct silencer *sl, struct wire_time now, str
     bool missing = !memo_of(s);
     if (missing)
         s->memo[ALERT_MEMO_SILENCE] = (void *)(uintptr_t)&none;
-    size_t fresh = st->fresh_count;
+    size_t fresh = memo_of(s)->partial ? 0 : st->fresh_count;
     if (missing || fresh > FRESH_TESTED_MAX) {
         silence_store_visit(st, now, labels_of(sl, s), memo_add, s);
         return memo_of(s);
@@ -227,13 +235,12 @@ static struct memo *memo_complete(struct silencer *sl, struct wire_time now, str
     return memo_of(s);
 }
 
-size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s, struct str *ids, size_t ids_max)
+static size_t active_in(struct memo *m, struct wire_time now, struct str *ids, size_t ids_max)
 {
-    struct memo *m = memo_complete(sl, now, s);
     if (m == &none)
         return 0;
     size_t active = 0;
-    uint32_t kept = 0, n = m->n;
+    uint16_t kept = 0, n = m->n;
     for (uint32_t i = 0; i < n; i++) {
         struct entry *e = m->v[i];
         if (e->dead) {
@@ -248,6 +255,34 @@ size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_sl
         active++;
     }
     m->n = kept;
+    return active;
+}
+
+struct asked {
+    struct alert_slot *slot;
+    struct wire_time now;
+};
+
+static void add_if_active(void *arg, struct entry *e)
+{
+    const struct asked *a = arg;
+    if (silence_state_at(e->value, a->now) == SILENCE_ACTIVE)
+        memo_add(a->slot, e);
+}
+
+size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s, struct str *ids, size_t ids_max)
+{
+    size_t active = active_in(memo_complete(sl, now, s), now, ids, ids_max);
+    if (active || !memo_of(s)->partial)
+        return active;
+    memo_free(memo_of(s));
+    s->memo[ALERT_MEMO_SILENCE] = (void *)(uintptr_t)&none;
+    silence_store_visit(sl->silences, now, labels_of(sl, s), add_if_active, &(struct asked){ s, now });
+    active = active_in(memo_of(s), now, ids, ids_max);
+    if (active)
+        memo_of(s)->partial = true;
+    else
+        s->memo[ALERT_MEMO_SILENCE] = NULL;
     return active;
 }
 

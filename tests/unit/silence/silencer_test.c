@@ -333,6 +333,32 @@ static void up_to_eight_new_silences_are_tried_and_more_are_looked_up(void **sta
     end(&w);
 }
 
+/* Those that it remembers end or have not begun, and one of the others is in force. */
+static void an_alert_is_muted_by_any_of_more_silences_than_it_remembers(void **state)
+{
+    (void)state;
+    for (int asked_before = 0; asked_before < 2; asked_before++) {
+        struct world w;
+        begin(&w);
+        struct alert_slot *s = put(&w, 1, 0, 900);
+        if (asked_before)
+            assert_int_equal(muted(&w, 0, s), 0);
+        for (size_t i = 0; i < 4 * SILENCER_IDS_MAX; i++)
+            silence(&w, 0, MATCH_EQ, "instance", "i1", i % 2 ? 0 : 100, i % 2 ? 10 : 110);
+        silence(&w, 0, MATCH_EQ, "instance", "i1", 20, 30);
+        silence(&w, 0, MATCH_EQ, "instance", "i1", 200, 210);
+        steps_of(&w, 10);
+        assert_in_range(muted(&w, 5, s), 1, SILENCER_IDS_MAX);
+        assert_int_equal(muted(&w, 15, s), 0);
+        assert_int_equal(muted(&w, 25, s), 1);
+        assert_int_equal(muted(&w, 35, s), 0);
+        assert_in_range(muted(&w, 105, s), 1, SILENCER_IDS_MAX);
+        assert_int_equal(muted(&w, 205, s), 1);
+        assert_int_equal(muted(&w, 215, s), 0);
+        end(&w);
+    }
+}
+
 /* A query takes one expired silence out of the index; the other one stays there, and is news all the same. */
 static void whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither(void **state)
 {
@@ -401,6 +427,7 @@ int main(void)
         cmocka_unit_test(each_set_is_matched_by_its_rarest_value),
         cmocka_unit_test(up_to_eight_new_silences_are_tried_and_more_are_looked_up),
         cmocka_unit_test(whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither),
+        cmocka_unit_test(an_alert_is_muted_by_any_of_more_silences_than_it_remembers),
         cmocka_unit_test(a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
