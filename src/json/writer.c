@@ -127,7 +127,10 @@ void jw_u64(struct json_writer *w, uint64_t v)
 void jw_f64(struct json_writer *w, double v)
 {
     before_value(w);
-    num_write_json_f64(w->out, v);
+    if (isfinite(v))
+        num_write_json_f64(w->out, v);
+    else
+        buf_c(w->out, "null");
 }
 
 bool jw_f64_checked(struct json_writer *w, double v, struct err *err)

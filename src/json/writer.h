@@ -26,7 +26,7 @@ void jw_key(struct json_writer *w, struct str key);
 void jw_str(struct json_writer *w, struct str s);
 void jw_i64(struct json_writer *w, int64_t v);
 void jw_u64(struct json_writer *w, uint64_t v);
-void jw_f64(struct json_writer *w, double v); /* as encoding/json */
+void jw_f64(struct json_writer *w, double v); /* as encoding/json; NaN and infinities as null */
 /* The same; what JSON has no number for is ERR_INVALID: "json: unsupported value: NaN". */
 MUST_CHECK bool jw_f64_checked(struct json_writer *w, double v, struct err *err);
 void jw_bool(struct json_writer *w, bool v);

@@ -208,8 +208,9 @@ static void times_are_in_utc_and_what_is_no_number_is_refused(void **state)
         assert_string_equal(err.text, rows[i].error);
     }
     assert_true(jw_f64_checked(&w, 1e21, &err));
+    jw_f64(&w, INFINITY); /* unchecked, it ends no process */
     jw_kv(&w, STR("k"), STR("v"));
-    assert_string_equal(out.p, "\"t\":\"1970-01-02T00:00:01.000005Z\",1e+21,\"k\":\"v\"");
+    assert_string_equal(out.p, "\"t\":\"1970-01-02T00:00:01.000005Z\",1e+21,null,\"k\":\"v\"");
     buf_deinit(&out);
 }
 
