@@ -361,7 +361,7 @@ void http_exchange_finish(struct http_exchange *pub)
 {
     struct exchange *x = container_of(pub, struct exchange, pub);
     ASSERT(pub->response.status >= 200 && pub->response.status <= 999);
-    if (!pub->response.pull || x->head || !answers_are_slow(x->server) || !lane_take(&x->server->answers, x))
+    if (!pub->response.pull || x->head || !lane_is_needed(&x->server->answers) || !lane_take(&x->server->answers, x))
         hand_back(x);
 }
 
@@ -591,11 +591,15 @@ static bool read_headers(struct exchange *x, const char *method, const char *ver
     return fault.n == 0;
 }
 
+static bool is_vital(const struct exchange *x)
+{
+    return x->server->config.vital && x->server->config.vital(&x->pub.request);
+}
+
 /* All places are taken, also by this client's address: no more is read than what it wants. */
 static bool is_turned_away(struct exchange *x)
 {
-    bool (*vital)(const struct http_request *) = x->server->config.vital;
-    if (!conn_is_hurried(x->conn) || (vital && vital(&x->pub.request)))
+    if (!conn_is_hurried(x->conn) || is_vital(x))
         return false;
     refuse(x, 503, STR("Too many connections\n"));
     return true;
@@ -754,8 +758,9 @@ static enum MHD_Result call_handler(struct exchange *x)
     set_phase(x->conn, CONN_HANDLED);
     atomic_store(&x->state, EXCHANGE_HANDLING);
     x->heavy = x->body.n >= HEAVY_BYTES;
-    if (!x->heavy || !lane_take(&s->heavy, x))
-        s->config.handle(s->config.arg, &x->pub);
+    struct lane *lane = x->heavy ? &s->heavy : lane_is_needed(&s->slow) && !is_vital(x) ? &s->slow : NULL;
+    if (!lane || !lane_take(lane, x))
+        handle_timed(x);
     if (atomic_load(&x->state) == EXCHANGE_DONE)
         return answer(x);
     x->stage = STAGE_LINGER;

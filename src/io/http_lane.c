@@ -4,14 +4,17 @@
  *                  many times its size in memory.
  *   "http-answer"  makes the first piece of answers that are pulled, where the whole answer is often prepared. Only while that
  *                  takes long: a list of a few alerts is not worth the way to another thread and back.
+ *   "http-slow"    handles all other requests but vital ones, only while some take long: a few kilobytes of regular expressions do,
+ *                  and hundreds of them in one turn would look like a worker that hangs.
  *
- * In both addresses take turns. */
+ * In all addresses take turns. */
 #include "io/clock_io.h"
 #include "io/http_server_int.h"
 
 enum {
-    SLOW_MS = 3,          /* a first piece that takes so long makes the next ones go by their own thread, */
-    SLOW_KEPT_MS = 10000, /* for so long */
+    SLOW_MS = 3,           /* a first piece that takes so long, */
+    SLOW_HANDLER_MS = 100, /* or a handler so long, makes the next ones go by their own thread, */
+    SLOW_KEPT_MS = 10000,  /* for so long */
 };
 
 void lane_init(struct lane *l, struct http_server *s, const char *name, void (*work)(struct exchange *x), bool until_finished)
@@ -101,15 +104,36 @@ void lane_stop(struct lane *l)
 
 /* ---- what they do ---- */
 
-void heavy_work(struct exchange *x)
+static void note_time(struct lane *l, int64_t began, int64_t slow_ms)
+{
+    int64_t now = clock_mono().ms;
+    if (now - began >= slow_ms)
+        atomic_store_explicit(&l->needed_until_ms, now + SLOW_KEPT_MS, memory_order_relaxed);
+}
+
+bool lane_is_needed(struct lane *l)
+{
+    int64_t until = atomic_load_explicit(&l->needed_until_ms, memory_order_relaxed);
+    return until && clock_mono().ms < until;
+}
+
+void handle_timed(struct exchange *x)
 {
     struct http_server *s = x->server;
-    if (atomic_load(&s->stopping) || atomic_load(&x->state) == EXCHANGE_ABANDONED) {
+    struct lane *l = x->heavy ? &s->heavy : &s->slow;
+    int64_t began = clock_mono().ms;
+    s->config.handle(s->config.arg, &x->pub); /* x may be gone */
+    note_time(l, began, SLOW_HANDLER_MS);
+}
+
+void handle_work(struct exchange *x)
+{
+    if (atomic_load(&x->server->stopping) || atomic_load(&x->state) == EXCHANGE_ABANDONED) {
         http_response_text(&x->pub.response, 503, STR("text/plain; charset=utf-8"), STR("Service Unavailable\n"));
         http_exchange_finish(&x->pub);
         return;
     }
-    s->config.handle(s->config.arg, &x->pub);
+    handle_timed(x);
 }
 
 bool first_piece(struct exchange *x)
@@ -119,14 +143,6 @@ bool first_piece(struct exchange *x)
     if (!x->pulled)
         x->pull_ok = res->pull(res->pull_arg, &x->piece, &x->piece_last);
     x->pulled = true;
-    int64_t now = clock_mono().ms;
-    if (now - began >= SLOW_MS)
-        atomic_store_explicit(&x->server->slow_until_ms, now + SLOW_KEPT_MS, memory_order_relaxed);
+    note_time(&x->server->answers, began, SLOW_MS);
     return x->pull_ok;
-}
-
-bool answers_are_slow(struct http_server *s)
-{
-    int64_t until = atomic_load_explicit(&s->slow_until_ms, memory_order_relaxed);
-    return until && clock_mono().ms < until;
 }

@@ -69,6 +69,7 @@ void server_release(struct http_server *s)
     lock_deinit(&s->lock);
     pthread_cond_destroy(&s->quiet);
     lane_deinit(&s->heavy);
+    lane_deinit(&s->slow);
     lane_deinit(&s->answers);
     mem_free(s->listeners);
     mem_free(s);
@@ -132,7 +133,8 @@ struct http_server *http_server_new(const struct http_server_config *config, str
     s->timeout_text = config->timeout_text.n ? config->timeout_text : STR("Exceeded configured timeout.\n");
     s->timeout_text.p = mem_dup(s->timeout_text.p, s->timeout_text.n);
     lock_init(&s->lock);
-    lane_init(&s->heavy, s, "http-heavy", heavy_work, true);
+    lane_init(&s->heavy, s, "http-heavy", handle_work, true);
+    lane_init(&s->slow, s, "http-slow", handle_work, false);
     lane_init(&s->answers, s, "http-answer", answer_work, false);
     pthread_condattr_t attr;
     pthread_condattr_init(&attr);
@@ -480,6 +482,7 @@ bool http_server_stop(struct http_server *s, int64_t grace_ms)
             conn_abandon(c);
     lock_give(&s->lock);
     lane_stop(&s->heavy);
+    lane_stop(&s->slow);
     lane_stop(&s->answers);
     lock_take(&s->lock);
     wait_quiet(s, none_sleeping, mono_add(clock_mono(), END_MS));

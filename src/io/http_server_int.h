@@ -134,6 +134,7 @@ struct lane {
     const char *name;
     void (*work)(struct exchange *x);
     bool until_finished; /* the next exchange waits until the one before is finished */
+    _Atomic int64_t needed_until_ms; /* its kind of work has taken long of late */
     struct lock lock; /* guards the rest; rank: above the server's */
     pthread_cond_t changed;
     struct exchange *first; /* waiting, by next_free */
@@ -159,8 +160,7 @@ struct http_server {
     struct worker *workers;
     size_t workers_count;
     struct guard_comparer *comparer;
-    struct lane heavy, answers;
-    _Atomic int64_t slow_until_ms; /* answers take long to prepare */
+    struct lane heavy, slow, answers;
 
     struct thread watch;
     int wake_fd;
@@ -226,9 +226,10 @@ void lane_deinit(struct lane *l);
 bool lane_take(struct lane *l, struct exchange *x); /* false: the caller has to do it */
 void lane_go_on(struct lane *l);                    /* an exchange that others waited for is finished */
 void lane_stop(struct lane *l);                     /* once what waits is done */
-void heavy_work(struct exchange *x);
+bool lane_is_needed(struct lane *l);
+void handle_timed(struct exchange *x);
+void handle_work(struct exchange *x);
 bool first_piece(struct exchange *x); /* of a pulled answer, into x->piece; false: it broke */
-bool answers_are_slow(struct http_server *s);
 void answer_work(struct exchange *x); /* http_exchange.c */
 
 /* http_head.c. What is wrong with a head that two HTTP programs might read differently, or that Go's server refuses; empty

@@ -392,6 +392,20 @@ def the_matchers_of_a_selector_are_bounded():
             assert got[0] == status and text in got[1], (matcher, n, got)
 
 
+def hundreds_of_costly_requests_leave_the_workers_free():
+    server = Server(QUIET)
+    path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": ['a=~"(?i)[\u0100-\U00010fff]\\\\pL{20}%d"' % i for i in range(200)]}, True)
+    assert call(server.port, "GET", path, timeout=60)[0] == 400
+    held = [socket.create_connection(("127.0.0.1", server.port)) for _ in range(300)]
+    for c in held:
+        c.sendall(f"GET {path} HTTP/1.1\r\nHost: h\r\n\r\n".encode())
+    assert call(server.port, "GET", "/-/healthy", timeout=10)[0] == 200
+    with socket.create_connection(("127.0.0.1", server.port), 30, ("127.0.0.2", 0)) as other:  # whose turn is the next
+        other.sendall(b"GET /api/v2/status HTTP/1.1\r\nHost: h\r\n\r\n")
+        assert other.recv(12) == b"HTTP/1.1 200"
+    server.kill()
+
+
 def a_deep_query_is_formatted_in_one_pass():
     server = with_a_store()
     wide = "label_join(m" + ',"a"' * 1000 + ")"
@@ -621,6 +635,7 @@ if __name__ == "__main__":
           costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
           a_costly_expression_is_not_tried_on_a_huge_label, the_matchers_of_a_selector_are_bounded, label_replace_is_bounded_like_a_selector,
           a_costly_filter_takes_turns_with_other_requests, a_deep_query_is_formatted_in_one_pass,
+          hundreds_of_costly_requests_leave_the_workers_free,
           the_expressions_of_a_posted_group_are_bounded_together, endless_templates_hold_up_neither_changes_nor_the_stop,
           an_open_port_offers_all_but_what_needs_a_flag, who_has_a_password_may_do_all_also_from_another_site,
           a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox, the_grpc_port_asks_for_no_password, replicas_are_not_asked_over_tls,
