@@ -143,6 +143,23 @@ static void new_group_does_not_wait_behind_those_that_keep_failing(void **state)
     alert_world_deinit(&w);
 }
 
+/* They fall due all the time, and take every probe that they may have. */
+static void new_group_is_tried_at_once_at_whatever_moment_it_falls_due(void **state)
+{
+    (void)state;
+    for (int64_t later_ms = 0; later_ms < 50; later_ms += 10) {
+        struct alert_world w;
+        struct receiver r = { .up_at_ms = HOUR_MS, .always = "{}:{alertname=\"A0\"}" };
+        begin(&w, &r);
+        post(&w, 1, GROUPS);
+        alert_world_run(&w, 6000 + later_ms);
+        post(&w, 0, 1);
+        alert_world_run(&w, 1010);
+        assert_int_equal(succeeded(&w), 1);
+        alert_world_deinit(&w);
+    }
+}
+
 static void reload_does_not_wait_for_an_attempt_that_hangs(void **state)
 {
     (void)state;
@@ -188,6 +205,7 @@ int main(void)
         cmocka_unit_test(group_that_was_never_tried_is_sent_when_the_receiver_recovers),
         cmocka_unit_test(group_that_is_never_taken_is_tried_at_most_twice_as_often),
         cmocka_unit_test(new_group_does_not_wait_behind_those_that_keep_failing),
+        cmocka_unit_test(new_group_is_tried_at_once_at_whatever_moment_it_falls_due),
         cmocka_unit_test(reload_does_not_wait_for_an_attempt_that_hangs),
         cmocka_unit_test(reload_forgets_the_outage),
     };
