@@ -47,23 +47,16 @@ static const struct bind prometheus_fields[] = {
 static const struct bind_type prometheus_global_bind =
     BIND_TYPE("config.plain", struct prometheus_global_config, prometheus_fields);
 
-#define RESOLVE_TIMEOUT \
-    BIND_SCALAR(struct global_config, resolve_timeout_ms, "resolve_timeout", \
-                "When an alert counts as resolved whose sender gives no end.", &duration_scalar, .fallback = "5m", \
-                .always = true)
+#define ALERT_HALF                                                                                                     \
+    BIND_SCALAR(struct global_config, resolve_timeout_ms, "resolve_timeout",                                           \
+                "When an alert counts as resolved whose sender gives no end.", &duration_scalar, .fallback = "5m",     \
+                .always = true),                                                                                       \
+    BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
+#define PROMETHEUS_HALF BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind)
 
-static const struct bind global_fields[] = {
-    RESOLVE_TIMEOUT,
-    BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind),
-    BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind),
-};
-static const struct bind prometheus_only_fields[] = {
-    BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind),
-};
-static const struct bind alertmanager_fields[] = {
-    RESOLVE_TIMEOUT,
-    BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind),
-};
+static const struct bind global_fields[] = { ALERT_HALF, PROMETHEUS_HALF };
+static const struct bind alertmanager_fields[] = { ALERT_HALF };
+static const struct bind prometheus_only_fields[] = { PROMETHEUS_HALF };
 
 bool global_config_names_prometheus(const struct yaml_node *global)
 {

@@ -58,28 +58,24 @@ static const struct flag cluster_watch_flags[] = {
     F(I64, watch_polls, "count", 0, "0", "Ask so many times and end; 0: until interrupted"),
 };
 static const struct command alert_commands[] = {
-    { .name = "query", .flags = alert_query_flags, .flags_count = ARRAY_LEN(alert_query_flags), .args = matcher_args,
-      .args_count = 1, .is_default = true, .run = ctl_alert_query,
-      .help = "View and search through current alerts.\n\n" MATCHER_EXAMPLES("alert query", "an alert to be shown") "\n\n"
-              "Flags choose alerts by state. If none of them is given, only active alerts are returned." },
-    { .name = "add", .flags = alert_add_flags, .flags_count = ARRAY_LEN(alert_add_flags), .args = label_args,
-      .args_count = 1, .run = ctl_alert_add,
-      .help = "Add a new alert.\n\n"
-              "    alert add alertname=foo node=bar\n"
-              "    alert add foo node=bar --annotation=summary='what happened' --annotation=runbook='http://runbook.biz'\n\n"
-              "A first argument without a '=' is the name of the alert." },
-    { .name = "watch", .flags = alert_watch_flags, .flags_count = ARRAY_LEN(alert_watch_flags), .args = matcher_args,
-      .args_count = 1, .run = ctl_alert_watch,
-      .help = "Show alerts as they come, change state and go.\n\n"
-              "On a terminal the list is redrawn. Otherwise each change is one line: + for a new alert, ~ for a new state, "
-              "- for one that is gone; with -o json it is one object." },
+    VERB("query", ctl_alert_query, alert_query_flags, matcher_args,
+         "View and search through current alerts.\n\n" MATCHER_EXAMPLES("alert query", "an alert to be shown") "\n\n"
+         "Flags choose alerts by state. If none of them is given, only active alerts are returned.", .is_default = true),
+    VERB("add", ctl_alert_add, alert_add_flags, label_args,
+         "Add a new alert.\n\n"
+         "    alert add alertname=foo node=bar\n"
+         "    alert add foo node=bar --annotation=summary='what happened' --annotation=runbook='http://runbook.biz'\n\n"
+         "A first argument without a '=' is the name of the alert."),
+    VERB("watch", ctl_alert_watch, alert_watch_flags, matcher_args,
+         "Show alerts as they come, change state and go.\n\n"
+         "On a terminal the list is redrawn. Otherwise each change is one line: + for a new alert, ~ for a new state, "
+         "- for one that is gone; with -o json it is one object."),
     { .name = "why", .args = matcher_args, .args_count = 1, .run = ctl_alert_why,
       .help = "Say why an alert was notified, or was not.\n\n" MATCHER_EXAMPLES("alert why", "the alert in question") "\n\n"
               "Labels that no alert has now are answered with the way that one would take." },
-    { .name = "ack", .flags = alert_ack_flags, .flags_count = ARRAY_LEN(alert_ack_flags), .args = matcher_args, .args_count = 1,
-      .run = ctl_alert_ack,
-      .help = "Acknowledge alerts: quiet until they are resolved.\n\n" MATCHER_EXAMPLES("alert ack", "an alert to be acknowledged") "\n\n"
-              "It is a silence that ends with what it mutes. An Alertmanager, which does not know that, lets it end after 15 minutes." },
+    VERB("ack", ctl_alert_ack, alert_ack_flags, matcher_args,
+         "Acknowledge alerts: quiet until they are resolved.\n\n" MATCHER_EXAMPLES("alert ack", "an alert to be acknowledged") "\n\n"
+         "It is a silence that ends with what it mutes. An Alertmanager, which does not know that, lets it end after 15 minutes."),
 };
 
 /* ---- silence ---- */
@@ -115,26 +111,22 @@ static const struct flag silence_import_flags[] = {
 };
 static const struct command_arg import_args[] = { ARG(import_file, "input-file", false, "JSON file with silences") };
 static const struct command silence_commands[] = {
-    { .name = "add", .flags = silence_add_flags, .flags_count = ARRAY_LEN(silence_add_flags), .args = matcher_args,
-      .args_count = 1, .run = ctl_silence_add,
-      .help = "Add a new alertmanager silence.\n\n" MATCHER_EXAMPLES("silence add -c why", "an alert to be muted") },
+    VERB("add", ctl_silence_add, silence_add_flags, matcher_args,
+         "Add a new alertmanager silence.\n\n" MATCHER_EXAMPLES("silence add -c why", "an alert to be muted")),
     { .name = "expire", .help = "expire an alertmanager silence", .args = expire_args, .args_count = 1,
       .run = ctl_silence_expire },
-    { .name = "import", .flags = silence_import_flags, .flags_count = ARRAY_LEN(silence_import_flags), .args = import_args,
-      .args_count = 1, .run = ctl_silence_import,
-      .help = "Import alertmanager silences from JSON file or stdin\n\n"
-              "Reads what a query has written:\n\n"
-              "    silence query -o json foo > foo.json\n"
-              "    silence import foo.json\n\n"
-              "JSON data can also come from stdin if no param is specified." },
-    { .name = "query", .flags = silence_query_flags, .flags_count = ARRAY_LEN(silence_query_flags), .args = matcher_args,
-      .args_count = 1, .is_default = true, .run = ctl_silence_query,
-      .help = "Query Alertmanager silences.\n\n" MATCHER_EXAMPLES("silence query", "a silence to be shown") "\n\n"
-              "--within shows the silences that end soon; together with --expired, those that ended lately:\n\n"
-              "    silence query --within 8h\n"
-              "    silence query --within 2h --expired" },
-    { .name = "update", .help = "Update silences", .flags = silence_update_flags, .flags_count = ARRAY_LEN(silence_update_flags),
-      .args = update_args, .args_count = 1, .run = ctl_silence_update },
+    VERB("import", ctl_silence_import, silence_import_flags, import_args,
+         "Import alertmanager silences from JSON file or stdin\n\n"
+         "Reads what a query has written:\n\n"
+         "    silence query -o json foo > foo.json\n"
+         "    silence import foo.json\n\n"
+         "JSON data can also come from stdin if no param is specified."),
+    VERB("query", ctl_silence_query, silence_query_flags, matcher_args,
+         "Query Alertmanager silences.\n\n" MATCHER_EXAMPLES("silence query", "a silence to be shown") "\n\n"
+         "--within shows the silences that end soon; together with --expired, those that ended lately:\n\n"
+         "    silence query --within 8h\n"
+         "    silence query --within 2h --expired", .is_default = true),
+    VERB("update", ctl_silence_update, silence_update_flags, update_args, "Update silences"),
 };
 
 /* ---- check-config, cluster, config ---- */
@@ -164,12 +156,11 @@ static const struct command routes_commands[] = {
     { .name = "show", .is_default = true, .run = ctl_routes_show,
       .help = "Prints alert routing tree\n\nWill print whole routing tree in form of ASCII tree view.\n\n" ROUTES_SOURCE "\n\n"
               "    config routes show --config.file=doc/examples/simple.yml" },
-    { .name = "test", .flags = routes_test_flags, .flags_count = ARRAY_LEN(routes_test_flags), .args = test_args,
-      .args_count = 1, .run = ctl_routes_test,
-      .help = "Test alert routing\n\n"
-              "Will return receiver names which the alert with given labels resolves to. If the labelset resolves to multiple "
-              "receivers, they are printed out in order as defined in the routing tree.\n\n" ROUTES_SOURCE "\n\n"
-              "    config routes test --config.file=doc/examples/simple.yml --verify.receivers=team-DB-pager service=database" },
+    VERB("test", ctl_routes_test, routes_test_flags, test_args,
+         "Test alert routing\n\n"
+         "Will return receiver names which the alert with given labels resolves to. If the labelset resolves to multiple "
+         "receivers, they are printed out in order as defined in the routing tree.\n\n" ROUTES_SOURCE "\n\n"
+         "    config routes test --config.file=doc/examples/simple.yml --verify.receivers=team-DB-pager service=database"),
 };
 static const struct command_arg diff_args[] = {
     ARG(import_file, "new-file", false, "The configuration that would be loaded", .required = true),
@@ -226,33 +217,28 @@ static const struct command_arg bucket_args[] = { ARG(ids, "blocks", true, "Name
 static const struct command bucket_commands[] = {
     { .name = "ls", .flags = bucket_ls_flags, .flags_count = ARRAY_LEN(bucket_ls_flags), .is_default = true, .run = ctl_bucket_ls,
       .help = "List the blocks of a bucket." },
-    { .name = "mark", .flags = bucket_mark_flags, .flags_count = ARRAY_LEN(bucket_mark_flags), .args = bucket_args, .args_count = 1,
-      .run = ctl_bucket_mark,
-      .help = "Mark blocks\n\n"
-              "What is marked for deletion is removed by the compactor after its delay. What is marked no-compact stays as it is, and no longer "
-              "keeps its group from being compacted." },
+    VERB("mark", ctl_bucket_mark, bucket_mark_flags, bucket_args,
+         "Mark blocks\n\n"
+         "What is marked for deletion is removed by the compactor after its delay. What is marked no-compact stays as it is, and no longer "
+         "keeps its group from being compacted."),
 };
 
 /* ---- all ---- */
 
 static const struct command commands[] = {
-    { .name = "alert", .help = "Add or query alerts.", .commands = alert_commands, .commands_count = ARRAY_LEN(alert_commands) },
-    { .name = "silence", .help = "Add, expire or view silences. For more information and additional flags see query help",
-      .commands = silence_commands, .commands_count = ARRAY_LEN(silence_commands) },
+    GROUP("alert", alert_commands, "Add or query alerts."),
+    GROUP("silence", silence_commands, "Add, expire or view silences. For more information and additional flags see query help"),
     { .name = "check-config", .args = file_args, .args_count = 1, .run = ctl_check_config,
       .help = "Validate alertmanager config files\n\n"
               "Will validate the syntax and schema for alertmanager config file and associated templates. Non existing templates "
               "will not trigger errors." },
-    { .name = "cluster", .help = "View cluster status and peers.", .commands = cluster_commands,
-      .commands_count = ARRAY_LEN(cluster_commands) },
-    { .name = "config", .help = "View the running config.", .commands = config_commands,
-      .commands_count = ARRAY_LEN(config_commands) },
-    { .name = "template", .help = "Render template files.", .commands = template_commands,
-      .commands_count = ARRAY_LEN(template_commands) },
-    { .name = "listen", .flags = listen_flags, .flags_count = ARRAY_LEN(listen_flags), .args = listen_args, .args_count = 1, .run = ctl_listen,
-      .help = "Show the notifications that a webhook receiver is sent\n\n"
-              "Name its address as the url of a webhook_configs, and see what comes. With -o json a line is what was posted." },
-    { .name = "bucket", .help = "Blocks in object storage.", .commands = bucket_commands, .commands_count = ARRAY_LEN(bucket_commands) },
+    GROUP("cluster", cluster_commands, "View cluster status and peers."),
+    GROUP("config", config_commands, "View the running config."),
+    GROUP("template", template_commands, "Render template files."),
+    VERB("listen", ctl_listen, listen_flags, listen_args,
+         "Show the notifications that a webhook receiver is sent\n\n"
+         "Name its address as the url of a webhook_configs, and see what comes. With -o json a line is what was posted."),
+    GROUP("bucket", bucket_commands, "Blocks in object storage."),
 };
 
 const struct command amtool_program = {

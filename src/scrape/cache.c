@@ -35,13 +35,12 @@ void cache_deinit(struct scrape_cache *c)
 
 /* ---- metadata ---- */
 
-static void set_text(struct str *to, struct str s, uint32_t *changed, uint32_t round)
+static void set_text(struct str *to, struct str s)
 {
     if (str_eq(*to, s))
         return;
     mem_free((void *)(uintptr_t)to->p);
     *to = str_of(mem_dup(s.p, s.n), s.n);
-    *changed = round;
 }
 
 static size_t family_place(struct scrape_cache *c, struct str name)
@@ -67,14 +66,12 @@ size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry, const
     lock_take(&c->families_lock);
     size_t place = family_place(c, p->family);
     struct family *f = &c->families[place];
-    if (entry == EXPFMT_TYPE && f->type != p->type) {
+    if (entry == EXPFMT_TYPE)
         f->type = p->type;
-        f->changed = c->round;
-    }
     if (entry == EXPFMT_HELP)
-        set_text(&f->help, p->meta, &f->changed, c->round);
+        set_text(&f->help, p->meta);
     if (entry == EXPFMT_UNIT)
-        set_text(&f->unit, p->meta, &f->changed, c->round);
+        set_text(&f->unit, p->meta);
     f->seen = c->round;
     lock_give(&c->families_lock);
     return place;

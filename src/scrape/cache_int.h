@@ -44,7 +44,6 @@ struct family {
     struct str help, unit;
     enum expfmt_type type;
     uint32_t seen;    /* up to date after a page that differed from the one before */
-    uint32_t changed; /* round */
 };
 
 struct scrape_cache {
