@@ -7,7 +7,7 @@
  * A3  A newcomer for which nobody can give way gets a place of the reserve: HURRY_MS (http_server_int.h) to say what it wants, and nothing but
  *     config.vital requests (health) are answered. When the reserve is full, its oldest silent connection gives way.
  * A4  Each worker is a daemon of its own with one thread. While connections are open, it is handed a dead one every PULSE_MS,
- *     and a worker that takes up nothing and computes nothing for stuck_timeout_ms has hung. It holds connections that nobody can serve, and cannot be
+ *     and a worker that takes up nothing, handles no request and computes nothing for stuck_timeout_ms has hung. It holds connections that nobody can serve, and cannot be
  *     stopped: the process says so and ends, for its supervisor to start anew. Only time in which this thread itself was
  *     running counts, so that a machine that was stopped does not look like a worker that was. */
 #include "base/log.h"
@@ -240,8 +240,9 @@ void watch_workers(struct http_server *s, int64_t now)
     for (size_t i = 0; i < s->workers_count; i++) {
         struct worker *w = &s->workers[i];
         lock_take(&s->lock);
-        bool waits = w->given > w->taken, moved = w->taken != w->taken_before;
-        w->taken_before = w->taken;
+        uint64_t done = w->taken + atomic_load_explicit(&w->handled, memory_order_relaxed);
+        bool waits = w->given > w->taken, moved = done != w->done_before;
+        w->done_before = done;
         pthread_t thread = w->thread;
         bool known = w->taken > 0;
         lock_give(&s->lock);

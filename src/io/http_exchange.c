@@ -757,6 +757,7 @@ static enum MHD_Result call_handler(struct exchange *x)
     x->pub.request.body = buf_view(&x->body);
     set_phase(x->conn, CONN_HANDLED);
     atomic_store(&x->state, EXCHANGE_HANDLING);
+    atomic_fetch_add_explicit(&x->conn->worker->handled, 1, memory_order_relaxed);
     x->heavy = x->body.n >= HEAVY_BYTES;
     struct lane *lane = x->heavy ? &s->heavy : lane_is_needed(&s->slow) && !is_vital(x) ? &s->slow : NULL;
     if (!lane || !lane_take(lane, x))

@@ -5,16 +5,16 @@
  *   "http-answer"  makes the first piece of answers that are pulled, where the whole answer is often prepared. Only while that
  *                  takes long: a list of a few alerts is not worth the way to another thread and back.
  *   "http-slow"    handles all other requests but vital ones, only while some take long: a few kilobytes of regular expressions do,
- *                  and hundreds of them in one turn would look like a worker that hangs.
+ *                  and hundreds of them in one turn would keep everybody waiting.
  *
  * In all addresses take turns. */
 #include "io/clock_io.h"
 #include "io/http_server_int.h"
 
 enum {
-    SLOW_MS = 3,           /* a first piece that takes so long, */
-    SLOW_HANDLER_MS = 100, /* or a handler so long, makes the next ones go by their own thread, */
-    SLOW_KEPT_MS = 10000,  /* for so long */
+    SLOW_MS = 3,          /* a first piece that takes so long, */
+    SLOW_HANDLER_MS = 20, /* or a handler so long, makes the next ones go by their own thread, */
+    SLOW_KEPT_MS = 10000, /* for so long */
 };
 
 void lane_init(struct lane *l, struct http_server *s, const char *name, void (*work)(struct exchange *x), bool until_finished)

@@ -50,7 +50,8 @@ struct worker {
     bool long_heads; /* has room for them, and closes after each answer */
     uint64_t given, taken, left; /* connections, pulses included */
     uint64_t pulse, pulses_open; /* the number of the last pulse; those taken and not left. They hold nobody's place */
-    uint64_t taken_before;
+    _Atomic uint64_t handled; /* requests; its own thread writes */
+    uint64_t done_before;     /* taken + handled, at the last look */
     pthread_t thread; /* known once it has taken something */
     int64_t cpu_ns;   /* it had used; accept thread */
     int64_t waited_ms, still_ms, pulsed_ms; /* accept thread */

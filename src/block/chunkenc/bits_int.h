@@ -48,10 +48,6 @@ static inline void bit_writer_put(struct bit_writer *w, uint64_t v, unsigned n)
     bits_put(w->p, w->bits, v, n);
     w->bits += n;
 }
-static inline size_t bit_writer_bytes(const struct bit_writer *w)
-{
-    return (w->bits + 7) >> 3;
-}
 
 /* ---- reading ---- */
 

@@ -63,7 +63,7 @@ void histogram_chunk_last_float(const struct histogram_chunk *c, struct arena *a
 
 static inline size_t histogram_chunk_bytes(const struct histogram_chunk *c)
 {
-    return bit_writer_bytes(&c->out);
+    return (c->out.bits + 7) >> 3;
 }
 
 /* ---- reading ---- */

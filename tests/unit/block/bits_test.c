@@ -8,7 +8,7 @@ static struct bit_reader expect_written(struct bit_writer *x, const char *bits)
 {
     const struct str wanted = bits_of(text_of("%s 1", bits).p);
     bit_writer_put(x, 1, 1);
-    assert_bytes(str_of((const char *)x->p, bit_writer_bytes(x)), wanted);
+    assert_bytes(str_of((const char *)x->p, (x->bits + 7) / 8), wanted);
     mem_free(x->p);
     return (struct bit_reader){ .p = (const uint8_t *)wanted.p, .bytes = wanted.n };
 }
