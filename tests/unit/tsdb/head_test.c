@@ -472,6 +472,9 @@ static bool has_unbegun(struct memfs *m)
 static void a_power_cut_leaves_no_torn_file_of_chunks(void **state)
 {
     (void)state;
+#ifdef __SANITIZE_THREAD__
+    skip(); /* minutes of one thread's work */
+#endif
     struct memfs *m = memfs_new();
     uint64_t left_over = 0;
     fill_a_chunk(m, false);
