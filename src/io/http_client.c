@@ -541,7 +541,10 @@ static void finish(struct http_call_state *s)
     long status = 0;
     if (s->easy)
         curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
-    if (call->secret_url && status >= 400) {
+    if (call->secret_url && s->body_own.n) { /* whatever the status: Slack refuses with 200 */
+        struct buf sent = { 0 };
+        http_url_escaped_path(&sent, &s->url);
+        blot_out(&s->body_own, arena_str_take(&s->arena, &sent));
         blot_out(&s->body_own, s->url.path);
         blot_out(&s->body_own, s->url.raw_query);
     }

@@ -179,14 +179,15 @@ def a_refusal_that_quotes_a_secret_url_does_not_show_it():
     class Quoting(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))
-            self.wfile.write(f"HTTP/1.0 404 Not Found\r\n\r\nCannot POST {self.path}.".encode())
+            self.wfile.write(f"HTTP/1.0 {'404 Not Found' if '?' in self.path else '200 OK'}\r\n\r\nCannot POST {self.path}.".encode())
 
     far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
     threading.Thread(target=far.serve_forever, daemon=True).start()
     server = Server("route: {receiver: r, group_wait: 0s}\n"
-                    f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{far.server_port}/hidden?key=hidden'}}]}}]")
+                    f"receivers: [{{name: r, webhook_configs: [{{url: 'http://127.0.0.1:{far.server_port}/hidden?key=hidden'}}],\n"
+                    f"  slack_configs: [{{api_url: 'http://127.0.0.1:{far.server_port}/hidden%20too'}}]}}]")
     post_alerts(server.port, alert("A"))
-    wait_for("the refusal", lambda: "Cannot POST xxxxxxx?xxxxxxxxxx." in server.output())
+    wait_for("the refusal", lambda: all(f"Cannot POST {x}." in server.output() for x in ("xxxxxxx?xxxxxxxxxx", "x" * 13)))
     assert "hidden" not in server.output() and b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
 
 
@@ -531,6 +532,8 @@ def keys_are_rotated_by_reloads():
             assert member.ask("POST", "/-/reload")[0] == 200
             member.tell(name := f"Round{i}At{member.port}")
             wait_for(name, lambda: name in a.names() & b.names())
+    write(files[0], "no key\n")
+    assert a.ask("POST", "/-/reload")[0] == 200 and "the keys in use stay" in a.output()
     Member(a, extra=["--cluster.secret-key-file=" + write(scratch() + "/keys", new)])
     wait_for("the new key alone lets in", lambda: a.members() == 3)
 
