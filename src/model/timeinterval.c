@@ -197,12 +197,6 @@ bool time_interval_contains(const struct time_interval *iv, int64_t unix_s)
            in_ranges(&iv->years, c.year, c.year);
 }
 
-void time_interval_deinit(struct time_interval *iv)
-{
-    zone_release(iv->zone);
-    *iv = (struct time_interval){ 0 };
-}
-
 void interval_write_minute(struct buf *b, int64_t minute)
 {
     buf_printf(b, "%02d:%02d", (int)(minute / 60), (int)(minute % 60));

@@ -2,7 +2,7 @@
  * (with the error texts of alertmanager timeinterval/timeinterval.go), asked with a Unix time.
  *
  * A field that is absent allows everything; a field that is present and empty allows nothing. The ranges belong to the
- * caller's arena; the zone is counted: time_interval_deinit() gives it back. Upstream: alertmanager timeinterval/.
+ * caller's arena; the zone is counted: zone_release() gives it back. Upstream: alertmanager timeinterval/.
  * Pure; any thread. */
 #ifndef TOCSIN_MODEL_TIMEINTERVAL_H
 #define TOCSIN_MODEL_TIMEINTERVAL_H
@@ -37,7 +37,6 @@ MUST_CHECK bool interval_parse_months(struct str text, struct interval_range *r,
 MUST_CHECK bool interval_parse_years(struct str text, struct interval_range *r, struct err *err);
 
 bool time_interval_contains(const struct time_interval *iv, int64_t unix_s);
-void time_interval_deinit(struct time_interval *iv);
 
 /* The printed form of one range: "HH:MM", "monday:friday" or "sunday", "1:5" or "7". */
 void interval_write_minute(struct buf *b, int64_t minute);

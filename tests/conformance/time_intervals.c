@@ -105,7 +105,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
         shared_fail(what.p, "inside: %d, want %d", inside, want);
     else
         shared_pass();
-    time_interval_deinit(&iv);
+    zone_release(iv.zone);
     buf_deinit(&what);
 }
 

@@ -113,7 +113,7 @@ static void the_zone_decides_what_day_it_is(void **state)
     assert_true(time_interval_contains(&iv, sunday_midnight_utc - 3600));
     assert_true(time_interval_contains(&iv, sunday_midnight_utc - 1));
     assert_false(time_interval_contains(&iv, sunday_midnight_utc - 3601));
-    time_interval_deinit(&iv);
+    zone_release(iv.zone);
     assert_null(iv.zone);
 }
 
