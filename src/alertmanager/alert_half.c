@@ -234,4 +234,3 @@ struct labels alert_half_route_labels(void *arg, struct arena *arena, const stru
     notification_release(n);
     return out;
 }
-

@@ -357,11 +357,16 @@ void answer_work(struct exchange *x)
     hand_back(x);
 }
 
+static bool goes_by_lane(struct exchange *x)
+{
+    return x->pub.response.pull && !x->head && !x->pulled && lane_is_needed(&x->server->answers) && lane_take(&x->server->answers, x);
+}
+
 void http_exchange_finish(struct http_exchange *pub)
 {
     struct exchange *x = container_of(pub, struct exchange, pub);
     ASSERT(pub->response.status >= 200 && pub->response.status <= 999);
-    if (!pub->response.pull || x->head || !lane_is_needed(&x->server->answers) || !lane_take(&x->server->answers, x))
+    if (!goes_by_lane(x))
         hand_back(x);
 }
 
@@ -820,8 +825,12 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
         return x->reject ? answer(x) : call_handler(x);
     case STAGE_LINGER:
         return wait_for_holder(x, context);
-    case STAGE_HANDLE:
-        return answer(x);
+    case STAGE_HANDLE: /* of many that were woken together, the first may have shown that the lane is needed */
+        x->heavy = false;
+        atomic_store(&x->state, EXCHANGE_HANDLING);
+        if (!goes_by_lane(x))
+            atomic_store(&x->state, EXCHANGE_DONE);
+        return wait_for_holder(x, context);
     case STAGE_ANSWERED:
         *upload_bytes = 0;
         return MHD_YES;

@@ -137,12 +137,10 @@ static void metrics_done(struct api_ask *q)
 
 static void handle_metrics(struct api_call *c)
 {
-    if (c->api) {
+    if (c->api)
         api_ask(c, API_COLLECT, metrics_done);
-        return;
-    }
-    c->ask.user = c;
-    metrics_done(&c->ask);
+    else
+        metrics_done(&(struct api_ask){ .user = c });
 }
 
 static void reload_done(struct api_ask *q)
