@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "base/num.h"
 #include "io/clock_io.h"
+#include "io/loop.h"
 #include "io/service.h"
 #include "io/tcp.h"
 #include "io/thread.h"

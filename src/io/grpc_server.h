@@ -15,7 +15,6 @@
 #include "base/err.h"
 #include "base/str.h"
 #include "io/addr.h"
-#include "io/loop.h"
 
 enum grpc_status { /* those that are used here */
     GRPC_OK = 0,

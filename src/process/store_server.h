@@ -5,7 +5,6 @@
 #define TOCSIN_PROCESS_STORE_SERVER_H
 
 #include "base/fs.h"
-#include "io/loop.h"
 #include "process/queries.h"
 #include "storeapi/serve.h"
 
