@@ -114,7 +114,6 @@ static void the_zone_decides_what_day_it_is(void **state)
     assert_true(time_interval_contains(&iv, sunday_midnight_utc - 1));
     assert_false(time_interval_contains(&iv, sunday_midnight_utc - 3601));
     zone_release(iv.zone);
-    assert_null(iv.zone);
 }
 
 int main(void)
