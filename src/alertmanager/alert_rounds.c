@@ -8,8 +8,11 @@
 #include "io/clock_io.h"
 #include "keeper/acks.h"
 
+#include <stdlib.h>
+
 #define ACKS_PER_ROUND 64
 #define CLOCK_HOLDS_MS 3600000
+#define CLOCK_FIRST_MS 10000 /* for peers to say what time it is */
 
 /* ---- acknowledgements ---- */
 
@@ -94,7 +97,7 @@ static void send_card(struct alert_thread *t, bool leaving)
     mesh_thread_status(t->mesh, &a, &cluster);
     const struct api_node n = self(t, &cluster);
     if (cluster.peers_count > 1) {
-        node_card_write(&card, &n, clock_wall_ms(), leaving);
+        node_card_write(&card, &n, wire_time_to_ms(clock_machine()), leaving);
         mesh_thread_broadcast(t->mesh, STR(NODE_CARDS_MESH_KEY), buf_view(&card), false);
     }
     buf_deinit(&card);
@@ -114,15 +117,16 @@ void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q)
 void alert_rounds_clock(struct alert_thread *t)
 {
     mono_ms now = loop_now(t->loop);
-    wall_ms at_zero;
-    if (node_cards_clock(t->cards, now, clock_wall_ms(), CLOCK_DIFFERS_MS, &at_zero) &&
-        node_clock_may_follow(at_zero + now.ms, clock_wall_ms(), clock_agreed_ms())) {
-        t->clock_agreed = now;
+    wall_ms at_zero, machine = wire_time_to_ms(clock_machine());
+    if (node_cards_clock(t->cards, now, machine, CLOCK_DIFFERS_MS, &at_zero) &&
+        node_clock_may_follow(at_zero + now.ms, machine, clock_agreed_ms())) {
+        t->clock_holds = mono_add(now, CLOCK_HOLDS_MS);
         clock_agree(at_zero);
-    } else if (now.ms - t->clock_agreed.ms > CLOCK_HOLDS_MS) {
+    } else if (mono_before(t->clock_holds, now)) {
         clock_agree(CLOCK_UNKNOWN);
     }
-    int64_t off_ms = clock_off_ms();
+    int64_t off_ms = clock_agreed_ms() - wire_time_to_ms(clock_machine());
+    off_ms = llabs(off_ms) < CLOCK_DIFFERS_MS ? 0 : off_ms;
     gauge_set(&keeper_stats(t->keeper)->clock_off_seconds, (double)off_ms / 1000);
     if (off_ms && !t->clock_off_ms)
         log_warn("This machine's clock differs from that of most replicas; alerts and silences go by theirs. Run NTP on all",
@@ -156,6 +160,10 @@ void alert_rounds_begin(struct alert_thread *t)
     t->round_timer = (struct loop_timer){ .fire = round_tick, .arg = t };
     t->soon_timer = t->round_timer;
     loop_timer_every(t->loop, &t->round_timer, NODE_CARD_MS);
+    if (t->mesh && t->process->options->cluster_peers.n) { /* a jump before they are heard is one, too */
+        t->clock_holds = mono_add(clock_mono(), CLOCK_FIRST_MS);
+        clock_agree(clock_wall_ms() - clock_mono().ms);
+    }
 }
 
 void alert_rounds_soon(struct alert_thread *t)

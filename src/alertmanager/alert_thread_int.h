@@ -43,7 +43,7 @@ struct alert_thread {
     bool begun; /* a configuration has come */
     struct loop_timer round_timer, soon_timer; /* alert_rounds.c */
     struct node_cards *cards;
-    mono_ms clock_agreed; /* when most replicas' clocks did last */
+    mono_ms clock_holds;  /* until when the time that most replicas last agreed on does */
     int64_t clock_off_ms; /* that the log knows of */
     uint64_t config_hash;
     bool leads;  /* the first of its kind in the member list */

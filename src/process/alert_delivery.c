@@ -95,7 +95,7 @@ static void to_dispatcher(struct alert_delivery *d, const struct alert_spec *ale
     struct batch *b = batch_new(alerts, n);
     b->ask = (struct api_ask){ .what = API_PUT_ALERTS, .done = taken, .user = b, .arena = &b->arena, .now = clock_agreed(),
                                .specs = b->alerts };
-    int64_t off_ms = clock_off_ms(); /* rules go by this machine's clock */
+    int64_t off_ms = clock_off_ms(); /* rules go by clock_wall() */
     for (size_t i = 0; i < n; i++) {
         struct alert_spec s = b->alerts[i];
         if (s.labels.n == 0) {

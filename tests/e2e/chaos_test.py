@@ -18,6 +18,7 @@ TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both oth
 SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
 TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
 OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns")
+PARTITIONS = ("cut", "delay")  # in which replicas do not hear each other in time
 OF_OTHERS = ("receiver", "target", "bucket")
 
 PROMETHEUS = """
@@ -31,13 +32,13 @@ Alert = collections.namedtuple("Alert", "name begin end tag")
 Fault = collections.namedtuple("Fault", "kind node begin end skew", defaults=[0])
 
 
-def plan(rng, seconds):
+def plan(rng, seconds, kinds):
     """Faults in the order of their beginning, in seconds from the start: every kind once before any comes again. Two replicas at most are in
     trouble at a time, each in one."""
     faults, deck, busy, at = [], [], collections.defaultdict(float), 0
     while (at := at + rng.uniform(0.2, min(6, seconds / 20))) < seconds:
         free = [i for i in range(3) if busy[i] < at]
-        deck = deck or rng.sample(OF_REPLICAS + OF_OTHERS, len(OF_REPLICAS + OF_OTHERS))
+        deck = deck or rng.sample(kinds, len(kinds))
         kind = next((k for k in deck if busy[k] < at and (k in OF_OTHERS or len(free) > 1)), None)
         if not kind:
             continue
@@ -45,7 +46,7 @@ def plan(rng, seconds):
         end = at + (TARGET_DOWN if kind == "target" else rng.uniform(1, min(15, seconds / 6)))
         skew = rng.choice((-1, 1)) * rng.randint(6, 60) if kind == "clock" else 0
         node = rng.choice(free) if kind in OF_REPLICAS else None
-        busy[node] = end + max(skew, 0)  # what was stored by a clock that was ahead keeps new samples out until its time has come
+        busy[node] = end
         busy[kind] = end + (TOLD_WITHIN if kind in OF_OTHERS else 0)
         faults.append(Fault(kind, node, at, end, skew))
     return faults
@@ -215,7 +216,7 @@ class Trouble:
             elif f in running:
                 began, steps = running.pop(f)
                 next(steps, None)
-                self.faults.append(f._replace(begin=began, end=time.time() + max(f.skew, 0)))
+                self.faults.append(f._replace(begin=began, end=time.time()))
 
     def kill(self, node, _):
         node.kill()
@@ -327,7 +328,7 @@ class Receiver(Sink):
 
 def likeliest(kinds):
     """Of the causes for telling twice."""
-    return next(([k] for k in ("cut", "delay", "clock") if k in kinds), kinds)
+    return next(([k] for k in PARTITIONS if k in kinds), kinds)
 
 
 def judge(load, trouble, told):
@@ -364,7 +365,7 @@ def not_shipped(world, blocks):
     return missing()
 
 
-def play(seconds, seed):
+def play(seconds, seed, kinds):
     with contextlib.ExitStack() as afterwards:
         world = World(seconds, afterwards)
         load = Load(world, random.Random(f"load {seed}"))
@@ -374,7 +375,7 @@ def play(seconds, seed):
         afterwards.callback(lambda: write_file("story.json", json.dumps(story)))
         people = threading.Thread(target=load.go_on, args=(seconds,), daemon=True)
         people.start()
-        trouble.follow(plan(random.Random(seed), seconds))
+        trouble.follow(plan(random.Random(seed), seconds, kinds))
         people.join()
         for node in world.nodes:
             wait_for(f"{node.name} answers", node.status, 30, 0.1)
@@ -412,8 +413,9 @@ def a_bad_minute_loses_nothing():
     parser = argparse.ArgumentParser()
     parser.add_argument("--seconds", type=int, default=30)
     parser.add_argument("--seed", type=int, default=23)  # its half minute has every kind of fault
+    parser.add_argument("--without", default="", help="kinds of fault, with commas")
     opt, _ = parser.parse_known_args()
-    result = play(opt.seconds, opt.seed)
+    result = play(opt.seconds, opt.seed, [kind for kind in OF_REPLICAS + OF_OTHERS if kind not in opt.without.split(",")])
     show(opt.seconds, opt.seed, result)
     for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
         assert not result[what], f"seed {opt.seed}: {what}: {result[what]}"
