@@ -116,7 +116,7 @@ static void post_alerts(struct api_call *c)
     struct api_refusal refusal = { 0 };
     const struct alerts_in_rules rules = {
         .now = c->agreed,
-        .resolve_timeout_ms = c->config ? c->config->resolve_timeout_ms : 5 * 60 * 1000,
+        .resolve_timeout_ms = c->config ? c->config->global.resolve_timeout_ms : 5 * 60 * 1000,
         .classic_names = c->api->mode == MATCHER_CLASSIC,
     };
     if (!alerts_in_parse(c->req->arena, c->req->body, &rules, in, &refusal)) {

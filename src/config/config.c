@@ -275,7 +275,6 @@ static void prepare(struct config *c, const struct config_options *options)
     if (scrape->start_zeros && !scrape->protocols.v)
         scrape->protocols = scrape_protocols_from(SCRAPE_PROTO);
     global_config_fill(&c->global);
-    c->resolve_timeout_ms = c->global.resolve_timeout_ms;
 }
 
 static bool compose_alert_half(struct config *c, struct notices *notices, struct err *err)

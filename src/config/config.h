@@ -71,7 +71,6 @@ struct config {
 
     bool alert_half; /* a section of Alertmanager is there */
     struct global_config global;
-    int64_t resolve_timeout_ms; /* of global */
     struct route_config *route; /* NULL without the alert half */
     struct inhibit_rule_config *inhibit_rules;
     size_t inhibit_rules_count;

@@ -11,6 +11,7 @@
 #define SCRAPE_TIMEOUT_DEFAULT_MS  (10 * 1000)
 
 #define ROW(kind_, field_, key_, ...) kind_(struct prometheus_global_config, field_, key_, __VA_ARGS__)
+#define PROMETHEUS_KEY(type_, member_, kind_, ...) ROW(kind_, member_, __VA_ARGS__),
 #define LIMIT(field_, key_, doc_) ROW(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
 
 static const struct bind prometheus_fields[] = {
@@ -20,11 +21,7 @@ static const struct bind prometheus_fields[] = {
         &duration_scalar),
     ROW(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first.",
         .go_type = "[]config.ScrapeProtocol"),
-    ROW(BIND_SCALAR, evaluation_interval_ms, "evaluation_interval", "How often rules are evaluated.", &duration_scalar,
-        .fallback = "1m"),
-    ROW(BIND_SCALAR, rule_query_offset_ms, "rule_query_offset", "How far in the past rules are evaluated.",
-        &duration_scalar),
-    ROW(BIND_STR, query_log_file, "query_log_file", "File of the query log."),
+    PROMETHEUS_GLOBAL_KEYS(PROMETHEUS_KEY)
     ROW(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file", "File of the scrape failure log."),
     ROW(BIND_STR_MAP, external_labels, "external_labels", "Labels of this server, for other systems; $NAME is the environment's.",
         .afresh = true),
@@ -47,11 +44,8 @@ static const struct bind prometheus_fields[] = {
 static const struct bind_type prometheus_global_bind =
     BIND_TYPE("config.plain", struct prometheus_global_config, prometheus_fields);
 
-#define ALERT_HALF                                                                                                     \
-    BIND_SCALAR(struct global_config, resolve_timeout_ms, "resolve_timeout",                                           \
-                "When an alert counts as resolved whose sender gives no end.", &duration_scalar, .fallback = "5m",     \
-                .always = true),                                                                                       \
-    BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
+#define ALERTMANAGER_KEY(type_, member_, kind_, ...) kind_(struct global_config, member_, __VA_ARGS__),
+#define ALERT_HALF ALERTMANAGER_GLOBAL_KEYS(ALERTMANAGER_KEY) BIND_INLINE(struct global_config, receivers, &receiver_defaults_bind)
 #define PROMETHEUS_HALF BIND_INLINE(struct global_config, prometheus, &prometheus_global_bind)
 
 static const struct bind global_fields[] = { ALERT_HALF, PROMETHEUS_HALF };

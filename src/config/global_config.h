@@ -7,16 +7,27 @@
 #include "scrape/scrape_config.h"
 #include "yaml/bind.h"
 
+/* A key is one row: the type and name of its member, its kind (yaml/bind.h), and what that kind's row takes. It is then read,
+ * checked, shown and documented, and whoever has a `struct config` finds it in `global` or `global.prometheus`. */
+#define ALERTMANAGER_GLOBAL_KEYS(KEY) \
+    KEY(int64_t, resolve_timeout_ms, BIND_SCALAR, "resolve_timeout", "When an alert counts as resolved whose sender gives no end.", \
+        &duration_scalar, .fallback = "5m", .always = true)
+#define PROMETHEUS_GLOBAL_KEYS(KEY) \
+    KEY(int64_t, evaluation_interval_ms, BIND_SCALAR, "evaluation_interval", "How often rules are evaluated.", &duration_scalar, \
+        .fallback = "1m") \
+    KEY(int64_t, rule_query_offset_ms, BIND_SCALAR, "rule_query_offset", "How far in the past rules are evaluated.", &duration_scalar) \
+    KEY(struct str, query_log_file, BIND_STR, "query_log_file", "File of the query log.")
+#define GLOBAL_MEMBER(type_, member_, ...) type_ member_;
+
 /* prometheus.yml's global. */
 struct prometheus_global_config {
     struct scrape_settings scrape; /* what jobs inherit */
-    int64_t evaluation_interval_ms, rule_query_offset_ms;
-    struct str query_log_file;
+    PROMETHEUS_GLOBAL_KEYS(GLOBAL_MEMBER)
     struct str_map external_labels; /* with the environment's values, once finished */
     struct labels external;         /* the same as labels: without empty ones */
 };
 struct global_config {
-    int64_t resolve_timeout_ms;
+    ALERTMANAGER_GLOBAL_KEYS(GLOBAL_MEMBER)
     struct receiver_defaults receivers;
     struct prometheus_global_config prometheus;
 };

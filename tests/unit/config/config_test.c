@@ -101,7 +101,7 @@ static void a_null_or_absent_global_means_the_defaults(void **state)
                                          MINIMAL "global: {}\nrule_files: []\n" };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         struct config *c = load(texts[i]);
-        assert_int_equal(c->resolve_timeout_ms, 5 * 60 * 1000);
+        assert_int_equal(c->global.resolve_timeout_ms, 5 * 60 * 1000);
         assert_true(c->global.receivers.smtp_require_tls && c->global.receivers.http_config->follow_redirects);
         assert_true(str_eq(c->global.receivers.opsgenie_api_url, STR("https://api.opsgenie.com/")));
         assert_int_equal(c->global.prometheus.scrape.timeout_ms, 10000);
