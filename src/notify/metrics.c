@@ -112,7 +112,7 @@ void notify_count_attempt(struct notifier *nt, const struct run *r, const struct
 {
     const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.requests, v), res->requests ? res->requests : 1);
-    if (res->verdict != SEND_DONE)
+    if (res->verdict != SEND_DONE && (r->overdue || !r->called_off))
         counter_add(metric_vec_counter(nt->stats.requests_failed, v), 1);
     histogram_observe(metric_vec_histogram(nt->stats.latency, v), res->seconds);
 }

@@ -144,7 +144,7 @@ static void log_merged(void *arg, struct str key)
         t->undecided = true;
         t->serial = 0; /* what was asked or allowed was another thing to say */
         t->go_until = (mono_ms){ 0 };
-        if (t->overdue && t->attempt)
+        if (t->attempt)
             notify_work_push(&nt->runs, &t->work);
     }
     notify_wake_twins(nt, claim);
@@ -333,13 +333,13 @@ static void run_cancelled(struct stage_call *c, struct run *r, enum send_reason 
 
 /* ---- Walking the stages ---- */
 
-/* An attempt in flight: others may have the turn when it takes too long, and when one of them has said all, nobody needs its
- * answer any more. */
+/* An attempt in flight: others may have the turn when it takes too long, and when one of them has said all, it ends: it may
+ * still be waiting for a name or a connection. */
 static void attempt_step(struct stage_call *c, struct run *r)
 {
     if (!mono_before(c->now, r->timer.deadline))
         notify_turn_overdue(c, r);
-    if (r->overdue && !r->called_off && r->undecided && notify_is_said(c, r))
+    if (!r->called_off && r->undecided && notify_is_said(c, r))
         notify_turn_call_off(c, r);
 }
 

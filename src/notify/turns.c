@@ -399,7 +399,7 @@ void notify_turn_end(struct stage_call *c, struct run *r, const struct notify_re
 {
     timer_disarm(&c->nt->overdue_timers, &r->timer);
     learn(c, r, res);
-    if (res->verdict != SEND_DONE && !r->overdue) /* else it has been said */
+    if (res->verdict != SEND_DONE && !r->overdue && !r->called_off) /* else it has been said */
         offer(c, r);
 }
 

@@ -961,6 +961,26 @@ static void attempt_that_hangs_is_called_off_when_a_peer_has_said_it(void **stat
     end(&w);
 }
 
+/* It may be waiting for a name or a connection, and would say the same again when it has them. */
+static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    flush(&w, put(&w, "A", 3600 * 1000));
+    sender_begins(&w);
+    advance(&w, 2000);
+    log_for_a_peer(&w);
+    assert_int_equal(w.cancels, 1);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
+    assert_int_equal(outcome(&w), 1);
+    assert_int_equal(w.claims, 0);
+    const struct str names[] = { STR("webhook"), STR("r") };
+    assert_int_equal(counter_get(metric_vec_counter(notifier_stats(w.nt)->requests_failed, names)), 0);
+    end(&w);
+}
+
 static void pause_does_not_make_an_attempt_hang(void **state)
 {
     (void)state;
@@ -2537,6 +2557,7 @@ int main(void)
         cmocka_unit_test(stranger_is_not_answered),
         cmocka_unit_test(entry_from_a_peer_ends_the_wait),
         cmocka_unit_test(attempt_that_hangs_is_called_off_when_a_peer_has_said_it),
+        cmocka_unit_test(attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure),
         cmocka_unit_test(pause_does_not_make_an_attempt_hang),
         cmocka_unit_test(who_waits_hears_of_a_silence),
         cmocka_unit_test(while_held_nothing_begins),
