@@ -283,10 +283,11 @@ static void read_count(struct raw_histogram *h, int side, const struct pb_field 
 {
     struct str packed = f->bytes;
     double v;
-    if (f->type != PB_LEN) {
+    if (f->type == PB_I64) {
         h->counts[side][h->counts_count[side]++] = pb_f64(f);
         return;
     }
+    *failed = f->type != PB_LEN; /* there is room for one count in eight bytes only */
     while (pb_packed_f64(&packed, &v, failed))
         h->counts[side][h->counts_count[side]++] = v;
 }
