@@ -336,7 +336,7 @@ static void take_comment(struct intake *in, enum expfmt_entry entry)
 {
     struct scrape_cache *c = in->page.cache;
     struct expfmt_mark mark = expfmt_mark(&in->parser, entry);
-    size_t family = entry == EXPFMT_COMMENT ? 0 : 1 + cache_set_metadata(c, entry, &in->parser);
+    size_t family = entry == EXPFMT_COMMENT || in->parser.family.n == 0 ? 0 : 1 + cache_set_metadata(c, entry, &in->parser);
     if (mark.n == 0)
         return;
     struct known *k = recognise(in, mark, true);
