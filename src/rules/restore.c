@@ -13,9 +13,9 @@
 
 #include "base/stopwatch.h"
 #include "model/duration.h"
-#include "model/sample.h"
 
-#define STEPS_MAX 1000 /* of the look back */
+#define STEPS_MAX   1000 /* of the look back */
+#define SECONDS_MAX 9e9  /* their ns fit */
 
 struct stored_state {
     struct labels labels; /* of the alert */
@@ -70,7 +70,7 @@ static bool read_states(struct rule_eval *e, struct stored_states *out, struct e
     while (ok && (ok = series_set_next(set, &s, err)) && s) {
         columns_reset(&c);
         ok = series_read(s, since_ms, now_ms, &c, err);
-        if (ok && c.n && !is_stale_nan(c.v[c.n - 1])) /* else it was not active */
+        if (ok && c.n && c.v[c.n - 1] >= 0 && c.v[c.n - 1] < SECONDS_MAX) /* else it was not active (stale), or that is no time */
             add_state(e, out, s->labels, c.v[c.n - 1], c.t[c.n - 1] * RULE_NS_PER_MS);
     }
     columns_deinit(&c);
