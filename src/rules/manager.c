@@ -196,15 +196,25 @@ static void remove_group(struct rule_manager *m, struct schedule *s, rule_time n
 {
     s->removed = true;
     s->removed_at = now;
-    if (!s->working && m->stats)
-        rule_stats_forget(m->stats, s->group);
     keep_old(m, s);
+}
+
+/* Metrics go by "file;name", which two groups can have in common: then they go with the last. */
+static void forget_metrics(struct rule_manager *m, struct rule_group *g)
+{
+    bool shared = false;
+    for (size_t i = 0; i < m->n; i++)
+        shared |= m->v[i]->group->counters.scheduled == g->counters.scheduled;
+    for (size_t i = 0; i < m->old_count; i++)
+        shared |= m->old[i]->working && m->old[i]->group->counters.scheduled == g->counters.scheduled;
+    if (m->stats && !shared)
+        rule_stats_forget(m->stats, g);
 }
 
 void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups, size_t n)
 {
     struct schedule **v = mem_alloc_array(n, sizeof *v), **before = m->v;
-    size_t before_count = m->n, at = 0;
+    size_t before_count = m->n, old_before = m->old_count, at = 0;
     ASSERT(rule_manager_settled(m));
     for (size_t i = 0; i < n; i++) {
         v[i] = MEM_NEW(struct schedule);
@@ -225,6 +235,9 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
     mem_free(before);
     m->v = v;
     m->n = n;
+    for (size_t i = old_before; i < m->old_count; i++)
+        if (!m->old[i]->working)
+            forget_metrics(m, m->old[i]->group);
 }
 
 bool rule_manager_settled(const struct rule_manager *m)
@@ -276,8 +289,8 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
         s->working = false;
         if (s->held)
             succeed(s, s->held, now);
-        else if (!s->retired && m->stats)
-            rule_stats_forget(m->stats, g);
+        else if (!s->retired)
+            forget_metrics(m, g);
         if (!s->removed || s->retired) {
             m->old[i] = m->old[--m->old_count];
             schedule_free(s);

@@ -5,6 +5,8 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "crypto/hash.h"
+#include "lib/metrics_seen.h"
 #include "model/sample.h"
 #include "rules/manager.h"
 #include "storage/memory.h"
@@ -15,6 +17,8 @@
 /* A manager whose work is done on the spot, over a store in memory; what a sink is told. */
 struct world {
     struct rule_manager *m;
+    struct metric_registry *registry; /* NULL: nobody counts */
+    struct rule_stats *stats;
     struct storage *store;
     struct rule_world rules;
     struct alert_sink sink;
@@ -38,10 +42,22 @@ static void begin(struct world *w)
     w->rules = (struct rule_world){ .storage = w->store, .sink = &w->sink, .resend_ms = 60000, .grace_ms = 1000,
                                     .outage_tolerance_ms = 3600000 };
 }
+static void begin_counting(struct world *w)
+{
+    begin(w);
+    w->registry = metric_registry_new();
+    w->stats = rule_stats_new(w->registry);
+    rule_manager_free(w->m);
+    w->m = rule_manager_new(w->stats);
+}
 static void end(struct world *w)
 {
     rule_manager_free(w->m);
     memory_storage_free(w->store);
+    if (w->registry)
+        metric_registry_free(w->registry);
+    rule_stats_free(w->stats);
+    *w = (struct world){ 0 }; /* what is still held is a leak */
 }
 
 static void do_work(struct world *w, const struct rule_work *work)
@@ -67,9 +83,9 @@ static void run_until(struct world *w, rule_time now)
 }
 
 struct shape {
-    const char *group, *name, *expr;
+    const char *group, *name, *expr, *file; /* file NULL: "f" */
     int64_t for_ms, keep_ms;
-    bool is_alert, restores;
+    bool is_alert, restores, of_api;
 };
 #define RECORDS(group_, name_, expr_) { .group = (group_), .name = (name_), .expr = (expr_) }
 static void apply(struct world *w, rule_time now, const struct shape *shapes, size_t n)
@@ -80,9 +96,10 @@ static void apply(struct world *w, rule_time now, const struct shape *shapes, si
         const struct rule_spec rule = { .is_alert = shapes[i].is_alert, .name = str_c(shapes[i].name),
                                         .expr = str_c(shapes[i].expr), .for_ms = shapes[i].for_ms,
                                         .keep_firing_ms = shapes[i].keep_ms };
-        const struct rule_group_spec spec = { .file = STR("f"), .name = str_c(shapes[i].group), .interval_ms = 10000,
+        const struct rule_group_spec spec = { .file = str_c(shapes[i].file ? shapes[i].file : "f"),
+                                              .name = str_c(shapes[i].group), .interval_ms = 10000,
                                               .query_offset_ms = RULE_OFFSET_DEFAULT, .rules = &rule, .rules_count = 1,
-                                              .restores = shapes[i].restores };
+                                              .restores = shapes[i].restores, .of_api = shapes[i].of_api };
         assert_non_null(groups[i] = rule_group_new(&spec, &err));
     }
     rule_manager_apply(w->m, now, groups, n);
@@ -262,6 +279,37 @@ static void a_longer_for_makes_a_firing_alert_wait_again(void **state)
     end(&w);
 }
 
+/* NaN: the group has no metrics. */
+static double turns_of(struct world *w, const char *group)
+{
+    return metric_seen_in(w->registry, "prometheus_rule_group_iterations_total", group);
+}
+
+static void groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone(void **state)
+{
+    (void)state;
+    const struct shape both[] = { { "b;c", "r", "1", .file = "a" }, { "c", "s", "1", .file = "a;b" } };
+    struct world w;
+    struct rule_work work[2];
+    begin_counting(&w);
+    apply(&w, START, both, 2);
+    apply(&w, START, both, 1);
+    run_until(&w, START + 30 * SECOND);
+    assert_true(turns_of(&w, "a;b;c") == 3);
+
+    apply(&w, START + 30 * SECOND, both, 2);
+    for (size_t i = 0; i < 2; i++)
+        assert_true(rule_manager_next(w.m, START + 40 * SECOND, &work[i]));
+    apply(&w, START + 40 * SECOND, NULL, 0);
+    for (size_t i = 0; i < 2; i++) {
+        assert_true(turns_of(&w, "a;b;c") == 5);
+        do_work(&w, &work[i]);
+        rule_manager_done(w.m, START + 40 * SECOND, work[i].group);
+    }
+    assert_true(isnan(turns_of(&w, "a;b;c")));
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -273,6 +321,7 @@ int main(void)
         cmocka_unit_test(a_successor_waits_for_the_end_of_the_old_one),
         cmocka_unit_test(series_of_removed_groups_end),
         cmocka_unit_test(an_alert_that_is_kept_firing_survives_a_restart),
+        cmocka_unit_test(groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
