@@ -72,6 +72,16 @@ static void give(struct querier *q, const struct shared_read *read, struct serie
 
 /* ---- keeping ---- */
 
+/* What a selector reads. One querier serves all selectors of a query, and a store need not give more than each one's hints name. */
+struct part {
+    int64_t mint, maxt;
+};
+
+static struct part part_of(const struct querier *q, const struct select_hints *hints)
+{
+    return hints && (hints->mint || hints->maxt) ? (struct part){ hints->mint, hints->maxt } : (struct part){ q->mint, q->maxt };
+}
+
 /* False: these are not for keeping (histograms, start times, too many), or reading failed: they are read as ever. */
 static bool keep_all(struct shared_reads *r, struct shared_querier *q, const struct matchers *ms, const struct select_hints *hints,
                      struct shared_read *read)
@@ -81,12 +91,13 @@ static bool keep_all(struct shared_reads *r, struct shared_querier *q, const str
     struct series_set *set;
     struct series *s = NULL;
     struct kept_series **end = &read->first;
+    const struct part part = part_of(&q->base, hints);
     if (!storage_querier(r->inner, &r->arena, q->base.mint, q->base.maxt, &read->querier, &ignored))
         return false;
     bool ok = querier_select(read->querier, ms, hints, &set, &ignored);
     while (ok && (ok = series_set_next(set, &s, &ignored)) && s) {
         columns_reset(&c);
-        ok = series_read(s, q->base.mint, q->base.maxt, &c, &ignored) && c.hn == 0 && !c.st &&
+        ok = series_read(s, part.mint, part.maxt, &c, &ignored) && c.hn == 0 && !c.st &&
              r->arena.used_bytes + c.n * (sizeof *c.t + sizeof *c.v) < SHARED_BYTES_MAX;
         if (!ok || c.n == 0)
             continue;
@@ -103,12 +114,13 @@ static bool keep_all(struct shared_reads *r, struct shared_querier *q, const str
     return ok;
 }
 
-static uint64_t key_of(struct shared_reads *r, const struct querier *q, const struct matchers *ms, bool newest)
+static uint64_t key_of(struct shared_reads *r, const struct querier *q, const struct matchers *ms, const struct select_hints *hints)
 {
+    const struct part part = part_of(q, hints);
     buf_reset(&r->scratch);
-    buf_i64(&r->scratch, r->at_ms - q->mint);
-    buf_byte(&r->scratch, newest ? 'n' : ' ');
-    buf_i64(&r->scratch, r->at_ms - q->maxt);
+    buf_i64(&r->scratch, r->at_ms - part.mint);
+    buf_byte(&r->scratch, hints && hints->newest ? 'n' : ' ');
+    buf_i64(&r->scratch, r->at_ms - part.maxt);
     matchers_write(&r->scratch, ms);
     return str_hash(buf_view(&r->scratch), 0) | 1;
 }
@@ -125,7 +137,7 @@ static bool shared_select(struct querier *base, const struct matchers *ms, const
     struct shared_reads *r = q->reads;
     if (hints && hints->limit)
         return querier_select(q->inner, ms, hints, out, err);
-    uint64_t key = key_of(r, base, ms, hints && hints->newest);
+    uint64_t key = key_of(r, base, ms, hints);
     map64_put(&r->now, key, (void *)(uintptr_t)(count_of(&r->now, key) + 1));
     for (const struct shared_read *read = r->first; read; read = read->next) {
         if (read->key != key || read->dropped || !matchers_eq(&read->matchers, ms))

@@ -33,6 +33,59 @@ static double ask(struct storage *st, const char *query, int64_t t)
     return v;
 }
 
+/* A store that gives no more than the hints ask for, as the head and remote read do. Its one series has t * t at each second t. */
+struct frugal {
+    struct series_set set;
+    struct series series, *next;
+    struct select_hints hints;
+};
+
+static bool frugal_read(struct series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+{
+    const struct select_hints *h = &container_of(s, struct frugal, series)->hints;
+    (void)err;
+    for (int64_t t = 0; t <= maxt; t += 1000)
+        if (t >= mint && (h->newest ? t + 1000 > maxt : t >= h->mint && t <= h->maxt))
+            columns_push(out, t, (double)(t * t / 1000000));
+    return true;
+}
+
+static bool frugal_next(struct series_set *set, struct series **s, struct err *err)
+{
+    struct frugal *f = container_of(set, struct frugal, set);
+    (void)err;
+    *s = f->next;
+    f->next = NULL;
+    return true;
+}
+
+static bool frugal_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
+                          struct series_set **out, struct err *err)
+{
+    static const struct series_set_ops set_ops = { .next = frugal_next };
+    static const struct series_ops series_ops = { .read = frugal_read };
+    struct frugal *f = ARENA_NEW(q->arena, struct frugal);
+    (void)ms, (void)err;
+    *f = (struct frugal){ .set.ops = &set_ops, .series.ops = &series_ops, .next = &f->series, .hints = *hints };
+    *out = &f->set;
+    return true;
+}
+
+static void frugal_close(struct querier *q)
+{
+    (void)q;
+}
+
+static bool frugal_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt, struct querier **q,
+                           struct err *err)
+{
+    static const struct querier_ops ops = { .select = frugal_select, .close = frugal_close };
+    (void)st, (void)err;
+    *q = ARENA_NEW(a, struct querier);
+    **q = (struct querier){ &ops, a, mint, maxt };
+    return true;
+}
+
 static void what_two_rules_select_is_read_once(void **state)
 {
     struct storage *st = memory_storage_new();
@@ -131,6 +184,35 @@ static void histograms_are_not_kept_and_the_rest_is_the_stores(void **state)
     memory_storage_free(st);
 }
 
+static void each_selector_of_a_query_gets_the_samples_of_its_own_time(void **state)
+{
+    static const struct {
+        const char *query;
+        double value;
+    } cases[] = {
+        { "x - x offset 2s", 81 - 49 },
+        { "x offset 2s - x", 49 - 81 },
+        { "sum_over_time(x[2s]) - sum_over_time(x[3s])", -49 },
+        { "sum_over_time(x[2s] offset 1s) - sum_over_time(x[3s])", -81 },
+        { "x - count_over_time(x[5m])", 81 - 10 },
+    };
+    struct storage st = { &(const struct storage_ops){ .querier = frugal_querier } };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct shared_reads r;
+        shared_reads_init(&r);
+        for (int turn = 0; turn < 2; turn++) {
+            shared_reads_begin(&r, &st, 9000);
+            for (int rule = 0; rule < 2; rule++)
+                if (ask(&r.storage, cases[i].query, 9000) != cases[i].value)
+                    fail_msg("%s in turn %d", cases[i].query, turn);
+            shared_reads_end(&r);
+        }
+        assert_int_equal(r.served, 2);
+        shared_reads_deinit(&r);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -138,6 +220,7 @@ int main(void)
         cmocka_unit_test(a_rule_sees_what_the_one_before_it_wrote),
         cmocka_unit_test(what_is_kept_is_of_one_range_and_stays_while_others_are_written),
         cmocka_unit_test(histograms_are_not_kept_and_the_rest_is_the_stores),
+        cmocka_unit_test(each_selector_of_a_query_gets_the_samples_of_its_own_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
