@@ -101,7 +101,7 @@ static bool belongs(const struct expfmt_parser *p, struct labels ls)
 {
     struct str family;
     part_of(labels_get(ls, STR("__name__")), &family);
-    return p->type == EXPFMT_TYPE_HISTOGRAM && str_eq(family, buf_view(&p->nhcb->family)) && hash_labels(ls) == p->nhcb->hash;
+    return str_eq(family, buf_view(&p->nhcb->family)) && hash_labels(ls) == p->nhcb->hash;
 }
 
 /* ---- gathering ---- */
@@ -123,7 +123,7 @@ static void begin(struct expfmt_nhcb *n, struct str family, struct labels ls)
     size_t k = 0;
     arena_reset(&n->memory);
     classic_reset(&n->histogram);
-    n->exemplars_n = n->exemplar_at = 0;
+    n->exemplars_n = 0;
     buf_reset(&n->family);
     buf_str(&n->family, family);
     n->hash = hash_labels(ls);

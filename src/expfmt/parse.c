@@ -228,27 +228,18 @@ static bool take_item(struct expfmt_parser *p, size_t *at, size_t base, bool str
     struct str text = p->text;
     size_t from = *at;
     bool escaped = false, quoted = text.p[*at] == '"';
-    if (quoted) {
-        if (!skip_quoted(text, at, !strict, &escaped)) {
-            p->at = *at;
-            return expfmt_fail(p, err, base, "expected label name");
-        }
-    } else {
-        if (!(expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START)) {
-            p->at = *at;
-            return expfmt_fail(p, err, base, "expected label name");
-        }
-        while (*at < text.n && expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL)
-            ++*at;
+    if (quoted ? !skip_quoted(text, at, !strict, &escaped) : !(expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START)) {
+        p->at = *at;
+        return expfmt_fail(p, err, base, "expected label name");
     }
+    while (!quoted && *at < text.n && expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL)
+        ++*at;
     size_t name_n = *at - from;
     skip_blanks(p, at, strict);
     bool equal = *at < text.n && text.p[*at] == '=';
     if (!equal && quoted && !exemplar) {
-        if (p->has_name) {
-            p->at = *at;
+        if (p->has_name)
             return expfmt_refuse(err, "metric name already set while parsing:", str_of(text.p + base, *at - base), "");
-        }
         p->has_name = true;
         p->name = (struct expfmt_span){ u32_from_size(from + 1 - base), u32_from_size(name_n - 2), escaped };
         return true;
@@ -420,10 +411,10 @@ static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels 
         return false;
     if (!p->has_name)
         return err_set(err, ERR_INVALID, "metric name not set while parsing: \"%.*s\"", STR_ARG(p->series));
-    struct label *v = arena_alloc_array(a, p->spans_count / 2 + 2, sizeof *v);
+    struct label *v = arena_alloc_array(a, 1 + p->spans_count / 2, sizeof *v);
     size_t n = 0;
     v[n++] = (struct label){ STR("__name__"), span_text(a, p->series, p->name) };
-    for (size_t i = 0; i + 1 < p->spans_count; i += 2) {
+    for (size_t i = 0; i < p->spans_count; i += 2) {
         struct label l = { span_text(a, p->series, p->spans[i]), span_text(a, p->series, p->spans[i + 1]) };
         l.value = bound(p, a, l.name, l.value);
         if (l.value.n || p->keep_empty)
@@ -468,6 +459,8 @@ bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
 
 bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err)
 {
+    if (!p->has_exemplar)
+        return err_set(err, ERR_INVALID, "no exemplar");
     if (nhcb_is_giving(p)) {
         *out = labels_copy(a, nhcb_exemplar(p));
         return true;
@@ -476,10 +469,8 @@ bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *ou
         return proto_exemplar(p, a, out, err);
     struct expfmt_parser e = { .syntax = p->syntax, .text = p->exemplar_labels };
     size_t at = 0, n = 0;
-    if (!p->has_exemplar)
-        return err_set(err, ERR_INVALID, "no exemplar");
     bool ok = expfmt_braces(&e, &at, 0, true, true, err);
-    struct label *v = arena_alloc_array(a, e.spans_count / 2 + 1, sizeof *v);
+    struct label *v = arena_alloc_array(a, e.spans_count / 2, sizeof *v);
     for (size_t i = 0; ok && i + 1 < e.spans_count; i += 2)
         v[n++] = (struct label){ span_text(a, e.text, e.spans[i]), span_text(a, e.text, e.spans[i + 1]) };
     *out = expfmt_sorted(v, n, &(bool){ false });
@@ -640,14 +631,7 @@ bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *
 {
     *hit = goes_on_with(p, known, ' ');
     size_t at = p->at, after = at + known.n + 1;
-    if (LIKELY(*hit) && expfmt_plain_value(p, after)) {
-        entry_reset(p);
-        p->spans_known = false;
-        p->entry_at = at;
-        p->series = str_of(p->text.p + at, known.n);
-        *entry = EXPFMT_SERIES;
-        return true;
-    }
+    const bool plain = LIKELY(*hit) && expfmt_plain_value(p, after);
     while (*hit && after < p->text.n && p->text.p[after] == ' ')
         after++;
     if (!*hit || after >= p->text.n || p->text.p[after] == '{') { /* the text format lets blanks stand before the labels */
@@ -658,7 +642,9 @@ bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *
     p->spans_known = false;
     p->entry_at = at;
     p->series = str_of(p->text.p + at, known.n);
-    p->at += known.n;
     *entry = EXPFMT_SERIES;
+    if (plain)
+        return true;
+    p->at += known.n;
     return p->syntax == EXPFMT_SYNTAX_TEXT ? text_rest(p, err) : openmetrics_rest(p, err);
 }

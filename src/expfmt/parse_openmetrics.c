@@ -130,7 +130,7 @@ static bool take_text(struct expfmt_parser *p, size_t line, struct str *text, st
 {
     if (!take(p, ' '))
         return expfmt_fail(p, err, line, "expected text in metadata");
-    const char *end = p->at < p->text.n ? memchr(p->text.p + p->at, '\n', p->text.n - p->at) : NULL;
+    const char *end = memchr(p->text.p + p->at, '\n', p->text.n - p->at);
     if (!end)
         return err_set(err, ERR_INVALID, "data does not end with # EOF");
     *text = str_of(p->text.p + p->at, (size_t)(end - p->text.p) - p->at);

@@ -3,7 +3,7 @@
  * the text formats would show, or one native histogram.
  *
  * F1  `series` of an entry is made in scratch: name, labels and bound, unambiguous and the same from scrape to scrape.
- * F2  Memory of a metric lives until the next one; that of a family until the next family. */
+ * F2  Memory of a metric lives until the next one. */
 #include "expfmt/parse_int.h"
 
 #include "base/mem.h"
@@ -29,7 +29,7 @@ enum { PB_COUNTER, PB_GAUGE, PB_SUMMARY, PB_UNTYPED, PB_HISTOGRAM, PB_GAUGE_HIST
 
 struct expfmt_proto {
     bool native, keep_classic, to_nhcb;
-    struct arena family_memory, metric_memory;
+    struct arena metric_memory;
     struct str name, help, unit;
     uint64_t type;
     struct str *metrics;
@@ -55,7 +55,6 @@ void proto_free(struct expfmt_proto *m)
 {
     if (!m)
         return;
-    arena_deinit(&m->family_memory);
     arena_deinit(&m->metric_memory);
     mem_free(m->metrics);
     mem_free(m->items);
@@ -66,7 +65,6 @@ static struct expfmt_proto *state(struct expfmt_parser *p)
 {
     if (!p->proto) {
         p->proto = MEM_NEW(struct expfmt_proto);
-        arena_init(&p->proto->family_memory, ARENA_NO_LIMIT);
         arena_init(&p->proto->metric_memory, ARENA_NO_LIMIT);
     }
     return p->proto;
@@ -106,7 +104,6 @@ static bool next_family(struct expfmt_parser *p, struct expfmt_proto *m, bool *m
         return err_set(err, ERR_INVALID, "clientpb: insufficient length of buffer, expected at least %llu bytes, got %zu bytes",
                        (unsigned long long)n + prefix, before);
     p->at = p->text.n - rest.n + (size_t)n;
-    arena_reset(&m->family_memory);
     m->name = m->help = m->unit = STR_EMPTY;
     m->type = PB_COUNTER;
     m->metrics_count = m->at = 0;
@@ -184,36 +181,27 @@ static bool read_simple(struct expfmt_proto *m, struct str message, bool counter
 
 static bool read_quantile(struct expfmt_proto *m, struct str message, struct err *err)
 {
-    struct pb_reader r;
-    struct pb_field f;
-    double q = 0, v = 0;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f)) {
-        if (f.number == 1)
-            q = pb_f64(&f);
-        else if (f.number == 2)
-            v = pb_f64(&f);
-    }
-    struct item *i = push_item(m, STR_EMPTY, v);
+    struct pb_field f[3];
+    bool whole = pb_last_fields(message, f, ARRAY_LEN(f));
+    struct item *i = push_item(m, STR_EMPTY, pb_f64(&f[2]));
     i->extra = STR("quantile");
-    i->extra_value = bound_text(m, q);
-    return !r.failed || damaged(err);
+    i->extra_value = bound_text(m, pb_f64(&f[1]));
+    return whole || damaged(err);
 }
 
 static bool read_summary(struct expfmt_proto *m, struct str message, struct err *err)
 {
     struct pb_reader r;
     struct pb_field f;
-    size_t count_at = m->items_count, sum_at;
+    ASSERT(m->items_count == 0);
     push_item(m, STR("_count"), 0);
-    sum_at = m->items_count;
     push_item(m, STR("_sum"), 0);
     pb_reader_init(&r, message);
     while (pb_next(&r, &f)) {
         if (f.number == 1)
-            m->items[count_at].value = (double)pb_u64(&f);
+            m->items[0].value = (double)pb_u64(&f);
         else if (f.number == 2)
-            m->items[sum_at].value = pb_f64(&f);
+            m->items[1].value = pb_f64(&f);
         else if (f.number == 3 && !read_quantile(m, f.bytes, err))
             return false;
     }
@@ -239,32 +227,25 @@ struct raw_histogram {
     size_t counts_count[2];
 };
 
-/* Arrays of a message of n bytes have at most n elements. */
+/* In a message of n bytes a field takes two at least, a delta one, a count eight. */
 static void raw_init(struct raw_histogram *h, struct arena *a, size_t n)
 {
     *h = (struct raw_histogram){ 0 };
-    h->buckets = arena_alloc_array(a, n / 2 + 1, sizeof *h->buckets);
-    h->exemplars = arena_alloc_array(a, n / 2 + 1, sizeof *h->exemplars);
+    h->buckets = arena_alloc_array(a, n / 2, sizeof *h->buckets);
+    h->exemplars = arena_alloc_array(a, n / 2, sizeof *h->exemplars);
     for (int side = 0; side < 2; side++) {
-        h->spans[side] = arena_alloc_array(a, n / 2 + 1, sizeof *h->spans[side]);
-        h->deltas[side] = arena_alloc_array(a, n + 1, sizeof *h->deltas[side]);
-        h->counts[side] = arena_alloc_array(a, n / 8 + 1, sizeof *h->counts[side]);
+        h->spans[side] = arena_alloc_array(a, n / 2, sizeof *h->spans[side]);
+        h->deltas[side] = arena_alloc_array(a, n, sizeof *h->deltas[side]);
+        h->counts[side] = arena_alloc_array(a, n / 8, sizeof *h->counts[side]);
     }
 }
 
 static bool read_span(struct str message, struct histogram_span *out)
 {
-    struct pb_reader r;
-    struct pb_field f;
-    *out = (struct histogram_span){ 0 };
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f)) {
-        if (f.number == 1)
-            out->offset = (int32_t)pb_s64(&f);
-        else if (f.number == 2)
-            out->length = (uint32_t)pb_u64(&f);
-    }
-    return !r.failed;
+    struct pb_field f[3];
+    bool whole = pb_last_fields(message, f, ARRAY_LEN(f));
+    *out = (struct histogram_span){ (int32_t)pb_s64(&f[1]), (uint32_t)pb_u64(&f[2]) };
+    return whole;
 }
 
 static void read_delta(struct raw_histogram *h, int side, const struct pb_field *f, bool *failed)
@@ -327,13 +308,11 @@ static bool is_native(const struct raw_histogram *h)
     return h->spans_count[0] > 0 || h->spans_count[1] > 0 || h->zero_threshold > 0 || h->zero_count > 0;
 }
 
-static void make_native(struct expfmt_proto *m, const struct raw_histogram *h, bool gauge)
+static void make_native(struct expfmt_proto *m, const struct raw_histogram *h)
 {
-    enum counter_reset_hint hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
     m->native_is_float = h->count_float > 0 || h->zero_count_float > 0;
     if (m->native_is_float) {
         m->fh = (struct float_histogram){
-            .hint = hint,
             .schema = (int32_t)h->schema,
             .zero_threshold = h->zero_threshold,
             .zero_count = h->zero_count_float,
@@ -344,7 +323,6 @@ static void make_native(struct expfmt_proto *m, const struct raw_histogram *h, b
         };
     } else {
         m->ih = (struct int_histogram){
-            .hint = hint,
             .schema = (int32_t)h->schema,
             .zero_threshold = h->zero_threshold,
             .zero_count = h->zero_count,
@@ -419,6 +397,7 @@ static bool push_classic(struct expfmt_proto *m, const struct raw_histogram *h, 
 static bool push_native(struct expfmt_proto *m, const struct raw_histogram *h, struct err *err)
 {
     struct item *i = push_item(m, STR_EMPTY, 0);
+    m->ih.hint = m->fh.hint = m->type == PB_GAUGE_HISTOGRAM ? RESET_GAUGE : RESET_UNKNOWN;
     i->kind = ITEM_NATIVE;
     i->exemplars = h->exemplars;
     i->exemplars_count = h->exemplars_count;
@@ -438,7 +417,6 @@ static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h
     struct classic c = { 0 };
     const struct int_histogram *ih;
     const struct float_histogram *fh;
-    bool gauge = m->type == PB_GAUGE_HISTOGRAM;
     classic_count(&c, h->count_float != 0 ? h->count_float : (double)h->count);
     c.sum = h->sum;
     struct raw_bucket b;
@@ -452,13 +430,10 @@ static bool push_converted(struct expfmt_proto *m, const struct raw_histogram *h
     if (!ok)
         return err_set(err, ERR_INVALID, "count mismatch");
     m->native_is_float = fh != NULL;
-    if (fh) {
+    if (fh)
         m->fh = *fh;
-        m->fh.hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
-    } else {
+    else
         m->ih = *ih;
-        m->ih.hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
-    }
     return push_native(m, h, err);
 }
 
@@ -469,7 +444,7 @@ static bool read_histogram(struct expfmt_proto *m, struct str message, struct er
         return false;
     bool native = m->native && is_native(&h);
     if (native)
-        make_native(m, &h, m->type == PB_GAUGE_HISTOGRAM);
+        make_native(m, &h);
     if (native && !push_native(m, &h, err))
         return false;
     if (native && !(m->keep_classic && h.buckets_count > 0))
@@ -506,7 +481,7 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     arena_reset(&m->metric_memory);
     m->items_count = m->item_at = m->labels_count = 0;
     m->has_t = false;
-    m->labels = arena_alloc_array(&m->metric_memory, message.n / 2 + 1, sizeof *m->labels);
+    m->labels = arena_alloc_array(&m->metric_memory, message.n / 2, sizeof *m->labels);
     pb_reader_init(&r, message);
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1) {
@@ -534,16 +509,9 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
 /* A Timestamp. Unsigned, so that one that is damaged wraps. */
 static int64_t read_time_ms(struct str message)
 {
-    struct pb_reader r;
-    struct pb_field f;
-    uint64_t seconds = 0;
-    int64_t nanos = 0;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f)) {
-        seconds = f.number == 1 ? f.value : seconds;
-        nanos = f.number == 2 ? pb_i64(&f) : nanos;
-    }
-    return (int64_t)(seconds * 1000 + (uint64_t)(nanos / 1000000));
+    struct pb_field f[3];
+    (void)pb_last_fields(message, f, ARRAY_LEN(f));
+    return (int64_t)(pb_u64(&f[1]) * 1000 + (uint64_t)(pb_i64(&f[2]) / 1000000));
 }
 
 int64_t proto_start(struct expfmt_parser *p)
@@ -584,22 +552,14 @@ static void make_series(struct expfmt_parser *p, const struct expfmt_proto *m, c
 
 static bool read_exemplar(struct expfmt_parser *p, struct str message)
 {
-    struct pb_reader r;
-    struct pb_field f;
+    struct pb_field f[4];
+    bool whole = pb_last_fields(message, f, ARRAY_LEN(f));
     p->has_exemplar = true;
     p->exemplar_labels = message; /* decoded when asked for */
-    p->exemplar_value = 0;
-    p->exemplar_has_t = false;
-    pb_reader_init(&r, message);
-    while (pb_next(&r, &f)) {
-        if (f.number == 2) {
-            p->exemplar_value = pb_f64(&f);
-        } else if (f.number == 3) {
-            p->exemplar_has_t = true;
-            p->exemplar_t = read_time_ms(f.bytes);
-        }
-    }
-    return !r.failed;
+    p->exemplar_value = pb_f64(&f[2]);
+    p->exemplar_has_t = f[3].number != 0;
+    p->exemplar_t = read_time_ms(f[3].bytes);
+    return whole;
 }
 
 bool proto_next_exemplar(struct expfmt_parser *p)
@@ -665,11 +625,11 @@ bool proto_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *e
         bool more;
         if (m->open && give_metadata(p, m, entry))
             return true;
-        if (m->open && m->item_at < m->items_count) {
+        if (m->item_at < m->items_count) {
             give_item(p, m, entry);
             return true;
         }
-        if (m->open && m->at < m->metrics_count) {
+        if (m->at < m->metrics_count) {
             if (!read_metric(m, m->metrics[m->at++], err))
                 return false;
             continue;
@@ -709,9 +669,7 @@ bool proto_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out
     struct pb_field f;
     bool duplicate, ok = true;
     size_t n = 0;
-    if (!p->has_exemplar)
-        return err_set(err, ERR_INVALID, "no exemplar");
-    struct label *v = arena_alloc_array(a, p->exemplar_labels.n / 2 + 1, sizeof *v);
+    struct label *v = arena_alloc_array(a, p->exemplar_labels.n / 2, sizeof *v);
     pb_reader_init(&r, p->exemplar_labels);
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1)

@@ -24,7 +24,7 @@ static char peek(const struct expfmt_parser *p)
 
 static void skip_line(struct expfmt_parser *p)
 {
-    const char *end = p->at < p->text.n ? memchr(p->text.p + p->at, '\n', p->text.n - p->at) : NULL;
+    const char *end = memchr(p->text.p + p->at, '\n', p->text.n - p->at);
     p->at = end ? (size_t)(end - p->text.p) + 1 : p->text.n;
 }
 
@@ -33,7 +33,7 @@ static void skip_line(struct expfmt_parser *p)
 static bool take_time(struct expfmt_parser *p, size_t line, struct err *err)
 {
     size_t from = p->at;
-    while (ascii_is_digit(peek(p)) && p->at < p->text.n)
+    while (ascii_is_digit(peek(p)))
         p->at++;
     if (p->at == from)
         return expfmt_fail(p, err, line, "expected timestamp or new record");
@@ -79,7 +79,7 @@ static bool take_series(struct expfmt_parser *p, size_t line, struct err *err)
             return false;
         p->at = end;
         if (!p->has_name) {
-            for (skip_blanks(p); p->at < p->text.n && !is_blank(peek(p)) && peek(p) != '\n' && peek(p) != '{';)
+            for (skip_blanks(p); !is_blank(peek(p)) && peek(p) != '\n' && peek(p) != '{';)
                 p->at++; /* upstream has the value, too, before it notices */
             err_set(err, ERR_INVALID, "metric name not set");
             return expfmt_fail_in(p, err, line);
@@ -167,7 +167,7 @@ static bool take_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry
 
 bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
 {
-    size_t line = p->at;
+    size_t line;
     for (;;) {
         line = p->at;
         skip_blanks(p);
