@@ -109,6 +109,8 @@ static void hold(struct forward_io *f, void **held, void *owner)
 static void place_configure(struct place *p)
 {
     struct forward_io *f = p->io;
+    ASSERT(!p->leaving && !p->sending); /* F1, F2 */
+    ASSERT(p->section < f->sections_count && f->sections[p->section].config); /* F3 */
     hold(f, &p->owner, f->sections[p->section].owner);
     p->config = f->sections[p->section].config;
 }
@@ -168,6 +170,7 @@ static void sent(void *arg, const struct http_result *r)
     struct place *p = arg;
     size_t n = p->sending;
     bool ok = r->arrived && r->status / 100 == 2;
+    ASSERT(n > 0 && n <= p->io->o.batch);
     p->sending = 0;
     p->fails = !ok;
     if (ok) {
@@ -270,19 +273,6 @@ static void updated(void *arg, struct str consumer, const struct target_set *set
 
 /* ---- configuration ---- */
 
-/* What was known of a section stays until discovery has said something new. */
-static void section_init(struct forward_io *f, size_t at, const struct alertmanager_config *c, const struct section *before)
-{
-    struct section *s = &f->sections[at];
-    if (before) {
-        *s = *before;
-    } else {
-        arena_init(&s->arena, ARENA_NO_LIMIT);
-        s->name = arena_printf(&f->names, "config-%zu", at);
-    }
-    s->next = c;
-}
-
 static void section_deinit(struct forward_io *f, struct section *s)
 {
     hold(f, &s->owner, NULL);
@@ -298,8 +288,15 @@ void forward_io_apply(struct forward_io *f, const struct alerting_config *c, voi
     f->sections_count = n;
     hold(f, &f->owner, owner);
     for (size_t i = 0; i < n; i++) {
-        section_init(f, i, &c->alertmanagers[i], i < before_count ? &before[i] : NULL);
-        consumers[i] = (struct discovery_consumer){ .name = f->sections[i].name, .configs = &c->alertmanagers[i].discovery,
+        struct section *s = &f->sections[i];
+        if (i < before_count) {
+            *s = before[i]; /* what was known of it stays until discovery has said something new */
+        } else {
+            arena_init(&s->arena, ARENA_NO_LIMIT);
+            s->name = arena_printf(&f->names, "config-%zu", i);
+        }
+        s->next = &c->alertmanagers[i];
+        consumers[i] = (struct discovery_consumer){ .name = s->name, .configs = &c->alertmanagers[i].discovery,
                                                     .retain = f->o.retain, .release = f->o.release, .owner = owner };
     }
     for (size_t i = n; i < before_count; i++)
@@ -381,6 +378,7 @@ void forward_io_places(const struct forward_io *f, struct arena *a, struct forwa
 struct forward_io *forward_io_new(const struct forward_io_options *options)
 {
     struct forward_io *f = MEM_NEW(struct forward_io);
+    ASSERT(options->batch > 0); /* `sending` says that a request is under way */
     f->o = *options;
     arena_init(&f->names, ARENA_NO_LIMIT);
     f->client = http_client_new(options->loop, &(struct http_client_options){ .user_agent = options->user_agent });

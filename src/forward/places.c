@@ -34,13 +34,6 @@ static struct str url_of(struct arena *a, struct labels ls)
     return http_url_text(a, &u);
 }
 
-static void add_once(struct str *v, size_t *n, struct str url)
-{
-    if (str_among(v, *n, url))
-        return;
-    v[(*n)++] = url;
-}
-
 static void add_group(const struct alertmanager_config *c, struct str path, const struct target_group *g, struct arena *a,
                       struct forward_places *out, struct err *err)
 {
@@ -55,7 +48,9 @@ static void add_group(const struct alertmanager_config *c, struct str path, cons
             *out = before; /* upstream leaves the whole group out */
             return;
         }
-        add_once(out->urls, &out->urls_count, url_of(a, relabelled));
+        struct str url = url_of(a, relabelled);
+        if (!str_among(out->urls, out->urls_count, url))
+            out->urls[out->urls_count++] = url;
     }
 }
 
@@ -70,4 +65,5 @@ void forward_places(const struct alertmanager_config *c, const struct target_set
                                     .dropped = arena_alloc_array(a, n, sizeof *out->dropped) };
     for (size_t i = 0; i < set->groups_count; i++)
         add_group(c, path, set->groups[i], a, out, err);
+    ASSERT(out->urls_count + out->dropped_count <= n);
 }

@@ -4,6 +4,7 @@
 
 static struct forward_text *take_first(struct forward_queue *q)
 {
+    ASSERT(q->n > 0);
     struct forward_text *t = q->v[q->first];
     q->first = (q->first + 1) % q->room;
     q->n--;
@@ -36,6 +37,7 @@ size_t forward_queue_add(struct forward_queue *q, struct forward_text *const *te
         texts[i]->refs++;
         q->v[(q->first + q->n++) % q->room] = texts[i];
     }
+    ASSERT(q->n <= q->capacity && q->n <= q->room);
     return dropped;
 }
 
