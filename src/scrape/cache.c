@@ -47,6 +47,8 @@ static size_t family_place(struct scrape_cache *c, struct str name)
 {
     uintptr_t known = (uintptr_t)map_get(&c->families_by_name, name);
     size_t i = c->families_taken;
+    ASSERT(name.n > 0); /* else its place would seem free */
+    ASSERT(i <= c->families_count);
     if (known)
         return known - 1;
     while (i < c->families_count && c->families[i].name.n)
@@ -65,6 +67,7 @@ size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry, const
 {
     lock_take(&c->families_lock);
     size_t place = family_place(c, p->family);
+    ASSERT(entry == EXPFMT_TYPE || entry == EXPFMT_HELP || entry == EXPFMT_UNIT);
     struct family *f = &c->families[place];
     if (entry == EXPFMT_TYPE)
         f->type = p->type;
@@ -96,6 +99,7 @@ static void families_catch_up(struct scrape_cache *c)
 {
     for (size_t i = 0; i < c->n; i++) {
         const struct known *k = &c->v[i];
+        ASSERT_SLOW(k->kind != KNOWN_COMMENT || k->ref <= c->families_count);
         if (k->kind == KNOWN_COMMENT && k->ref && c->families[k->ref - 1].seen < k->seen)
             c->families[k->ref - 1].seen = k->seen;
     }
@@ -140,13 +144,8 @@ static void index_make(struct cache_walk *w)
     size_t size = 64;
     while (size < 2 * (w->c->n + 1))
         size *= 2;
-    if (size > w->index_capacity) {
-        mem_free(w->index);
-        w->index = mem_alloc_array(size, sizeof *w->index);
-        w->index_capacity = size;
-    } else {
-        memset(w->index, 0, size * sizeof *w->index);
-    }
+    MEM_RESERVE(w->index, w->index_capacity, size);
+    memset(w->index, 0, size * sizeof *w->index);
     w->index_size = size;
     for (size_t i = 0; i < w->c->n; i++)
         index_put(w, i);
@@ -190,6 +189,7 @@ static void push_order(struct cache_walk *w, uint32_t place)
 static void begin_to_differ(struct cache_walk *w)
 {
     const struct scrape_cache *c = w->c;
+    ASSERT(w->order_n == 0 && w->at <= c->order_n); /* C1: so far the page was the last one */
     w->differs = true;
     for (size_t i = 0; i < w->at; i++)
         push_order(w, c->order ? c->order[i] : u32_from_size(i));
@@ -200,6 +200,7 @@ void cache_note(struct cache_walk *w, const struct known *k)
 {
     const struct scrape_cache *c = w->c;
     uint32_t place = u32_from_size((size_t)(k - c->v));
+    ASSERT_SLOW(w->differs && place < c->n);
     push_order(w, place);
     /* What followed this line last time is expected next. */
     if (!c->order) {
@@ -224,8 +225,7 @@ struct known *cache_find(struct cache_walk *w, struct expfmt_mark mark, bool com
 struct known *cache_add(struct cache_walk *w, struct expfmt_mark mark, enum known_kind kind)
 {
     struct scrape_cache *c = w->c;
-    if (!w->differs)
-        begin_to_differ(w);
+    ASSERT(w->differs);
     MEM_RESERVE(c->v, c->capacity, c->n + 1);
     struct known *k = &c->v[c->n++];
     c->series += kind == KNOWN_SERIES;
@@ -242,12 +242,11 @@ struct known *cache_add(struct cache_walk *w, struct expfmt_mark mark, enum know
 
 /* Two lines may be one series (labels in another order, or made equal by relabeling): it has ended when none of them has a
  * sample. */
-bool cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg)
+void cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg)
 {
     struct scrape_cache *c = w->c;
-    bool ok = true;
     if (!w->differs && !w->look_for_ended && w->at == c->order_n)
-        return true;
+        return;
     map64_reset(&w->ended);
     for (size_t i = 0; i < c->n; i++) {
         if (c->v[i].kind == KNOWN_SERIES && c->v[i].tracked + 1 == c->round)
@@ -257,11 +256,11 @@ bool cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg)
         if (c->v[i].kind == KNOWN_SERIES && c->v[i].tracked == c->round)
             map64_remove(&w->ended, c->v[i].ref);
     }
-    for (size_t i = 0; ok && i < c->n && w->ended.count; i++) { /* in the order of the page, each once */
+    for (size_t i = 0; i < c->n && w->ended.count; i++) { /* in the order of the page, each once */
         if (c->v[i].kind == KNOWN_SERIES && c->v[i].tracked + 1 == c->round && map64_remove(&w->ended, c->v[i].ref))
-            ok = ended(arg, c->v[i].ref);
+            ended(arg, c->v[i].ref);
     }
-    return ok;
+    ASSERT(w->ended.count == 0); /* C2 */
 }
 
 static void count_series(struct scrape_cache *c)
@@ -273,11 +272,9 @@ static void count_series(struct scrape_cache *c)
 
 static void keep_order(struct scrape_cache *c, const uint32_t *order, size_t n)
 {
-    bool plain = n == c->n;
-    for (size_t i = 0; plain && i < n; i++)
-        plain = order[i] == i;
+    ASSERT(n >= c->n); /* C1: each line that stays is in the page, and they stand as they first came */
     mem_free(c->order);
-    c->order = plain ? NULL : mem_dup(order, n * sizeof *order);
+    c->order = n == c->n ? NULL : mem_dup(order, n * sizeof *order);
     c->order_n = n;
 }
 
@@ -286,6 +283,7 @@ static void settle(struct cache_walk *w)
 {
     struct scrape_cache *c = w->c;
     size_t n = 0;
+    ASSERT(w->differs); /* else no order was written */
     MEM_RESERVE(w->places, w->places_capacity, c->n);
     MEM_RESERVE(w->moved, w->moved_capacity, c->n);
     if (c->n)

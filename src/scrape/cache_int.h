@@ -65,7 +65,7 @@ struct scrape_cache {
 void cache_init(struct scrape_cache *c);
 void cache_deinit(struct scrape_cache *c);
 void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit, void *arg); /* any thread */
-/* Texts are copied. Returns the family's place. */
+/* The family has a name. Texts are copied. Returns the family's place. */
 size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry, const struct expfmt_parser *p);
 
 /* The walk over one page. Its memory is the thread's, and used for one target after the other. */
@@ -105,7 +105,7 @@ static inline void cache_pass(struct cache_walk *w, const struct known *k)
 }
 /* The page went on with a line that was not expected: where it is known, or NULL. The caller passes what it takes. */
 struct known *cache_find(struct cache_walk *w, struct expfmt_mark mark, bool comment);
-/* A new line, next in the page. Valid until the next one is added. */
+/* A new line, next in the page, that cache_find() has not found. Valid until the next one is added. */
 struct known *cache_add(struct cache_walk *w, struct expfmt_mark mark, enum known_kind kind);
 static inline void cache_track(struct cache_walk *w, struct known *k, bool tracked)
 {
@@ -115,9 +115,9 @@ static inline void cache_track(struct cache_walk *w, struct known *k, bool track
         w->look_for_ended = true;
 }
 
-/* Calls `ended` for each series that ended in this round; it stops when that is false. */
-typedef bool cache_ended(void *arg, series_ref ref);
-bool cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg);
+/* Calls `ended` for each series that ended in this round. */
+typedef void cache_ended(void *arg, series_ref ref);
+void cache_each_ended(struct cache_walk *w, cache_ended *ended, void *arg);
 /* Ends the round. whole: the page was read to its end; what was not in it is forgotten. Returns true if the cache had grown
  * so much without a whole page that it was emptied of what the last one had not. */
 bool cache_round_end(struct cache_walk *w, bool whole);

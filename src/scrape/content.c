@@ -33,7 +33,6 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
 {
     struct http_media_type media;
     struct err why = { 0 };
-    struct buf quoted = { 0 };
     bool parsed = content_type.n && http_media_type_parse(a, content_type, &media, &why);
     if (parsed && syntax_of(media.type, syntax))
         return true;
@@ -41,8 +40,7 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
         *syntax = syntax_of_protocol(config->fallback_protocol);
         return true;
     }
-    go_quote(&quoted, content_type);
-    struct str shown = buf_view(&quoted);
+    struct str shown = go_quote_in(a, content_type);
     if (content_type.n == 0)
         err_set(err, ERR_INVALID, "non-compliant scrape target sending blank Content-Type and no fallback_scrape_protocol "
                                   "specified for target");
@@ -52,6 +50,5 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
     else
         err_set(err, ERR_INVALID, "received unsupported Content-Type %.*s and no fallback_scrape_protocol specified for target",
                 STR_ARG(shown));
-    buf_deinit(&quoted);
     return false;
 }

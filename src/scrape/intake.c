@@ -41,6 +41,7 @@ static bool has_more_lines(struct str text, size_t most)
 void intake_begin(struct intake *in, const struct intake_page *page)
 {
     const struct intake_rules *r = page->rules;
+    ASSERT(histogram_schema_is_exponential(r->schema_max));
     in->page = *page;
     in->counts = (struct intake_counts){ 0 };
     in->appended = 0;
@@ -84,6 +85,7 @@ static size_t buckets_of(const struct expfmt_parser *p)
 static void reduce(struct intake *in, struct int_histogram *h, struct float_histogram *fh, int32_t schema)
 {
     struct expfmt_parser *p = &in->parser;
+    ASSERT(histogram_schema_is_exponential(schema));
     if (p->h) {
         *h = *p->h;
         int_histogram_reduce(&in->memory, h, schema);
@@ -350,14 +352,13 @@ static void take_comment(struct intake *in, enum expfmt_entry entry)
 }
 
 /* Ends the page; what it had and has no more is marked. */
-static bool mark_ended(void *arg, series_ref ref)
+static void mark_ended(void *arg, series_ref ref)
 {
     struct intake *in = arg;
     struct appender *a = in->page.appender;
     a->options.discard_out_of_order = true;
     append_sample(a, &ref, NULL, in->page.t, stale_nan()); /* refused: the target has come back in the meantime */
     a->options.discard_out_of_order = false;
-    return true;
 }
 
 static enum intake_state finish(struct intake *in, struct err *err)
@@ -373,6 +374,8 @@ static enum intake_state finish(struct intake *in, struct err *err)
     }
     if (in->too_many || in->too_fine)
         return INTAKE_FAILED;
+    ASSERT(in->appended <= in->appended_max); /* I2 */
+    ASSERT(in->counts.added <= in->counts.kept && in->counts.kept + in->counts.left_out <= in->counts.scraped);
     cache_each_ended(&in->walk, mark_ended, in);
     cache_round_end(&in->walk, true);
     return INTAKE_DONE;

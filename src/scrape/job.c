@@ -18,6 +18,7 @@ static void write_accept(const struct scrape_config *c, struct buf *b)
     static const char *const escapings[] = { [ESCAPE_ALLOW_UTF8] = "allow-utf-8", [ESCAPE_UNDERSCORES] = "underscores",
                                              [ESCAPE_DOTS] = "dots", [ESCAPE_VALUES] = "values" };
     int weight = SCRAPE_PROTOCOLS + 1;
+    ASSERT(c->protocols_count <= SCRAPE_PROTOCOLS); /* so weights are one digit, and not 0 */
     for (size_t i = 0; i < c->protocols_count; i++) {
         buf_c(b, protocols[c->protocols[i]].type);
         if (protocols[c->protocols[i]].escaping)

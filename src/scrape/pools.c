@@ -76,8 +76,6 @@ struct sync {
     struct map64 places;  /* hash -> 1 + place in `active` */
     struct pool_target *active;
     size_t active_count, active_capacity;
-    struct target **added; /* those of `active` that are new */
-    size_t added_count, added_capacity;
     struct target_place *dropped;
     size_t dropped_count, dropped_capacity, dropped_total;
     size_t failed;
@@ -92,15 +90,12 @@ static void take_target(struct sync *s, struct labels ls, struct target_place pl
         s->active[there - 1].place = place;
         return;
     }
-    struct pool_target *running = map64_remove(&s->old, hash);
+    struct pool_target *running = map64_get(&s->old, hash);
     struct target *t = running ? target_retain(running->target) : target_new(s->config, ls);
+    ASSERT(t->hash == hash); /* P1 */
     MEM_RESERVE(s->active, s->active_capacity, s->active_count + 1);
     s->active[s->active_count++] = (struct pool_target){ t, place };
     map64_put(&s->places, hash, (void *)(uintptr_t)s->active_count);
-    if (running)
-        return;
-    MEM_RESERVE(s->added, s->added_capacity, s->added_count + 1);
-    s->added[s->added_count++] = t;
 }
 
 static void drop_target(struct sync *s, struct target_place place)
@@ -183,12 +178,13 @@ static void sync_pool(struct scrape_pools *p, struct pool *l, const struct targe
 {
     struct stopwatch watch = stopwatch_start();
     struct sync s = { .config = l->job->config };
-    size_t running = 0;
     arena_init(&s.memory, ARENA_NO_LIMIT);
     for (size_t i = 0; i < l->active_count; i++)
         map64_put(&s.old, l->active[i].target->hash, &l->active[i]);
     if (set)
         look_at_groups(&s, l, set, before != NULL);
+    ASSERT(s.old.count == l->active_count && s.places.count == s.active_count); /* P1 */
+    ASSERT(s.dropped_count <= s.dropped_total);
     struct pool_target *old = l->active;
     struct target_place *old_dropped = l->dropped;
     size_t old_count = l->active_count;
@@ -201,15 +197,13 @@ static void sync_pool(struct scrape_pools *p, struct pool *l, const struct targe
     l->dropped_total = s.dropped_total;
     lock_give(&p->lock);
     for (size_t i = 0; i < old_count; i++) {
-        if (map64_get(&s.old, old[i].target->hash))
+        if (!map64_get(&s.places, old[i].target->hash))
             p->o.stop(p->o.arg, old[i].target, true);
     }
     check_target_limit(p, l);
     bool keep = before && job_gives_same_series(before, s.config);
     for (size_t i = 0; i < s.active_count; i++) {
-        bool is_new = running < s.added_count && s.added[running] == s.active[i].target;
-        running += is_new;
-        if (is_new)
+        if (!map64_get(&s.old, s.active[i].target->hash))
             p->o.start(p->o.arg, s.active[i].target, l->job);
         else if (before)
             p->o.change(p->o.arg, s.active[i].target, l->job, keep);
@@ -219,7 +213,6 @@ static void sync_pool(struct scrape_pools *p, struct pool *l, const struct targe
     count_sync(p, l, s.failed, watch);
     mem_free(old);
     mem_free(old_dropped);
-    mem_free(s.added);
     map64_deinit(&s.old);
     map64_deinit(&s.places);
     arena_deinit(&s.memory);
@@ -252,8 +245,8 @@ static int by_name(const void *a, const void *b)
 
 void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, size_t n)
 {
-    struct pool **now = mem_alloc_array(n + 1, sizeof(struct pool *)), **old = p->v;
-    struct scrape_job **before = mem_alloc_array(n + 1, sizeof(struct scrape_job *));
+    struct pool **now = mem_alloc_array(n, sizeof(struct pool *)), **old = p->v;
+    struct scrape_job **before = mem_alloc_array(n, sizeof(struct scrape_job *));
     size_t old_count = p->n;
     for (size_t i = 0; i < old_count; i++)
         old[i]->gone = true;
@@ -270,7 +263,7 @@ void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, 
     }
     for (size_t i = 0; i < n; i++)
         now[i]->job = jobs[i]; /* after the last find(): a name belongs to its job */
-    p->v = mem_dup(now, (n + 1) * sizeof(struct pool *));
+    p->v = mem_dup(now, n * sizeof(struct pool *));
     p->n = n;
     mem_sort(p->v, n, sizeof(struct pool *), by_name);
     lock_give(&p->lock);

@@ -38,6 +38,7 @@ void schedule_end(struct schedule *s)
 {
     if (s->beat)
         *s->beat -= scrapes_a_day(s);
+    ASSERT(!s->beat || *s->beat >= 0);
     s->beat = NULL;
 }
 
@@ -51,14 +52,14 @@ wall_ms schedule_turn(struct schedule *s, mono_ms now, wall_ms wall, int64_t tol
     s->due = mono_add(s->due, s->interval_ms);
     if (s->due.ms + s->interval_ms <= now.ms) /* we slept: the turns in between are lost */
         s->due.ms += (now.ms - s->due.ms) / s->interval_ms * s->interval_ms;
+    ASSERT(now.ms - s->due.ms < s->interval_ms); /* one turn at most has passed */
     return wall - s->aligned <= tolerance ? s->aligned : wall;
 }
 
 mono_ms schedule_next(struct schedule *s, mono_ms now)
 {
     int64_t late = now.ms - s->due.ms;
-    if (late < s->interval_ms)
-        return s->due; /* if it has passed, it is taken now */
-    s->due.ms += late / s->interval_ms * s->interval_ms; /* the last one that has passed */
-    return s->due;
+    if (late >= s->interval_ms)
+        s->due.ms += late / s->interval_ms * s->interval_ms; /* the last one that has passed */
+    return s->due; /* if it has passed, it is taken now */
 }

@@ -23,6 +23,7 @@ static const struct str escaping_texts[] = {
 
 struct str name_escaping_text(enum name_escaping e)
 {
+    ASSERT((size_t)e < ARRAY_LEN(escaping_texts));
     return escaping_texts[e];
 }
 
@@ -104,12 +105,8 @@ const struct bind_type scrape_config_bind =
 
 static bool find_protocol(struct str text, enum scrape_protocol *p)
 {
-    for (int i = 0; i < SCRAPE_PROTOCOLS; i++)
-        if (str_eq(protocol_texts[i], text)) {
-            *p = (enum scrape_protocol)i;
-            return true;
-        }
-    return false;
+    *p = (enum scrape_protocol)str_index(protocol_texts, SCRAPE_PROTOCOLS, text);
+    return *p < SCRAPE_PROTOCOLS;
 }
 
 static bool unknown_protocol(struct str text, struct err *err)
@@ -169,6 +166,7 @@ static bool finish_protocols(struct scrape_config *c, struct err *err)
     struct err why;
     if (!scrape_protocols_check(protocols, &why))
         return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text, bind_quote(c->job_name).text);
+    ASSERT(protocols.n <= SCRAPE_PROTOCOLS); /* none is there twice */
     for (size_t i = 0; i < protocols.n; i++)
         find_protocol(protocols.v[i], &c->protocols[i]);
     c->protocols_count = protocols.n;
@@ -182,16 +180,6 @@ static bool finish_protocols(struct scrape_config *c, struct err *err)
 }
 
 /* ---- Names ---- */
-
-static bool find_escaping(struct str text, enum name_escaping *e)
-{
-    for (size_t i = 0; i < ARRAY_LEN(escaping_texts); i++)
-        if (str_eq(escaping_texts[i], text)) {
-            *e = (enum name_escaping)i;
-            return true;
-        }
-    return false;
-}
 
 static bool unknown_escaping(const char *whose, struct str text, struct err *err)
 {
@@ -210,8 +198,7 @@ static bool finish_names(struct scrape_config *c, const struct scrape_settings *
 {
     struct scrape_settings *s = &c->settings;
     struct str inherited = global->escaping.n ? global->escaping : escaping_of(global->validation);
-    enum name_escaping unused;
-    if (!find_escaping(inherited, &unused))
+    if (!str_among(escaping_texts, ARRAY_LEN(escaping_texts), inherited))
         return unknown_escaping("global", inherited, err);
     /* A job that only says `legacy` must not inherit the escaping that legacy forbids. */
     if (s->escaping.n == 0)
@@ -219,7 +206,8 @@ static bool finish_names(struct scrape_config *c, const struct scrape_settings *
     if (s->validation.n == 0)
         s->validation = global->validation;
     c->validation = str_eq(s->validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
-    if (!find_escaping(s->escaping, &c->escaping))
+    c->escaping = (enum name_escaping)str_index(escaping_texts, ARRAY_LEN(escaping_texts), s->escaping);
+    if (c->escaping == ARRAY_LEN(escaping_texts))
         return unknown_escaping("scrape config", s->escaping, err);
     if (c->escaping == ESCAPE_ALLOW_UTF8 && c->validation != NAMES_UTF8)
         return err_set(err, ERR_INVALID, "utf8 metric names requested but validation scheme is not set to UTF8");
@@ -257,6 +245,7 @@ static bool inherit_times(struct scrape_config *c, const struct scrape_settings 
                        bind_quote(c->job_name).text);
     if (s->timeout_ms == 0)
         s->timeout_ms = global->timeout_ms < s->interval_ms ? global->timeout_ms : s->interval_ms;
+    ASSERT(s->timeout_ms <= s->interval_ms);
     return true;
 }
 

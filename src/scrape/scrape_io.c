@@ -128,6 +128,7 @@ static struct reading *reading_take(struct shard *sh)
 {
     struct reading *r = sh->spare;
     if (r) {
+        ASSERT(sh->spare_count > 0);
         sh->spare = r->next;
         sh->spare_count--;
         sh->spare_idle = sh->spare_count < sh->spare_idle ? sh->spare_count : sh->spare_idle;
@@ -165,6 +166,7 @@ static void tidy(void *arg)
 
 static void reading_give(struct shard *sh, struct reading *r)
 {
+    ASSERT(sh->bodies_bytes >= r->body.n + r->plain.n);
     sh->bodies_bytes -= r->body.n + r->plain.n;
     buf_reset(&r->body);
     buf_reset(&r->plain);
@@ -243,6 +245,7 @@ static void mark_ends(void *arg)
 {
     struct scrape *s = arg;
     bool extra = s->job->config->extra_metrics;
+    ASSERT(s->stage == ENDING);
     s->appender = open_batch(s);
     if (s->appender) {
         store_nothing(s);
@@ -266,6 +269,7 @@ static void would_be_due(void *arg)
 
 static void begin_ending(struct scrape *s)
 {
+    ASSERT(s->stopping && s->stage == WAITING); /* L1 */
     if (!s->mark || s->t == 0) {
         scrape_free(s);
         return;
@@ -332,6 +336,7 @@ static void warn_of_refusals(const struct scrape *s, const struct intake_counts 
 static void conclude(struct scrape *s, const struct intake_counts *n)
 {
     struct shard *sh = s->shard;
+    ASSERT(s->stage == READING);
     if (s->appender) {
         report(s, n);
         commit(s);
@@ -362,6 +367,7 @@ static void go_on_reading(void *arg)
 {
     struct scrape *s = arg;
     struct intake *in = &s->reading->intake;
+    ASSERT(s->stage == READING && in->page.appender == s->appender); /* L3: the intake is its own */
     switch (intake_go_on(in, LINES, &s->err)) {
     case INTAKE_MORE:
         s->timer.fire = go_on_reading;
@@ -491,6 +497,7 @@ static void go_on_unpacking(void *arg)
 static void asked(struct scrape *s, const struct outcome *o)
 {
     bool gzip = str_eq(o->encoding, STR("gzip"));
+    ASSERT(s->stage == ASKING && !s->appender);
     s->stage = READING;
     s->appender = open_batch(s);
     if (!is_whole(s, o)) {
@@ -633,6 +640,8 @@ static void ask(void *arg)
     struct scrape *s = arg;
     struct intake_counts none = { 0 };
     struct wire_time now = clock_wall();
+    ASSERT(s->stage == WAITING && !s->stopping); /* L1 */
+    ASSERT(!s->next_job); /* L2 */
     observe_interval(s, now);
     s->due = s->schedule.due;
     s->asked = clock_mono();
@@ -671,6 +680,7 @@ static void set_job(struct scrape *s, struct scrape_job *job)
 {
     const struct scrape_config *c = job->config;
     const struct target *t = s->target;
+    ASSERT(s->stage == WAITING); /* L2 */
     scrape_job_release(s->job);
     s->job = job;
     s->rules = (struct intake_rules){
@@ -858,11 +868,9 @@ static void run(void *arg)
     for (size_t i = 0; i < CLIENTS; i++)
         http_client_free(sh->clients[i]);
     loop_timer_stop(sh->loop, &sh->tidy);
-    while (sh->spare) {
-        struct reading *r = sh->spare;
-        sh->spare = r->next;
-        reading_free(r);
-    }
+    while (sh->spare)
+        reading_free(reading_take(sh));
+    ASSERT(sh->bodies_bytes == 0);
     map64_deinit(&sh->running);
     buf_deinit(&sh->scratch);
 }

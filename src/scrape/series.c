@@ -1,5 +1,6 @@
 #include "scrape/series_int.h"
 
+#include "base/mem.h"
 #include "base/utf8.h"
 
 #include <stdlib.h>
@@ -18,34 +19,26 @@ static struct label *find(struct label *v, size_t n, struct str name)
     return NULL;
 }
 
-static void set(struct label *v, size_t *n, struct str name, struct str value)
-{
-    struct label *l = find(v, *n, name);
-    if (!l)
-        l = &v[(*n)++];
-    *l = (struct label){ name, value };
-}
-
 static int by_length(const void *x, const void *y)
 {
-    const struct label *a = *(const struct label *const *)x, *b = *(const struct label *const *)y;
+    const struct label *a = x, *b = y;
     if (a->name.n != b->name.n)
         return a->name.n < b->name.n ? -1 : 1;
     return str_cmp(a->name, b->name); /* they were in this order before */
 }
 
 /* What the target says under a name that is ours moves to exported_<name>, as often as it takes. */
-static void move_clashes(struct label *v, size_t *n, const struct label **clashes, size_t clashes_n, struct arena *a)
+static void move_clashes(struct label *v, size_t *n, struct label *clashes, size_t clashes_n, struct arena *a)
 {
-    qsort(clashes, clashes_n, sizeof(struct label *), by_length);
+    mem_sort(clashes, clashes_n, sizeof *clashes, by_length);
     for (size_t i = 0; i < clashes_n; i++) {
-        struct str name = clashes[i]->name;
-        const struct label *there;
+        struct str name = clashes[i].name;
+        struct label *there;
         do {
             name = arena_printf(a, "exported_%.*s", STR_ARG(name));
             there = find(v, *n, name);
         } while (there && there->value.n);
-        set(v, n, name, clashes[i]->value);
+        *(there ? there : &v[(*n)++]) = (struct label){ name, clashes[i].value };
     }
 }
 
@@ -71,26 +64,23 @@ static struct labels finish(struct label *v, size_t n)
 
 static struct labels with_target(bool honor, struct labels target, struct labels exposed, struct arena *a)
 {
-    struct label *v = arena_alloc_array(a, exposed.n + 2 * target.n + 1, sizeof *v);
-    const struct label **clashes = arena_alloc_array(a, target.n + 1, sizeof(struct label *));
+    struct label *v = arena_alloc_array(a, exposed.n + target.n, sizeof *v);
+    struct label *clashes = arena_alloc_array(a, target.n, sizeof *clashes);
     size_t n = exposed.n, clashes_n = 0;
     if (n)
         memcpy(v, exposed.v, n * sizeof *v);
     for (size_t i = 0; i < target.n; i++) {
-        const struct label *t = &target.v[i], *theirs = find(v, exposed.n, t->name);
+        struct label *theirs = find(v, exposed.n, target.v[i].name);
         if (!theirs) {
-            v[n++] = *t;
+            v[n++] = target.v[i];
         } else if (!honor) {
-            if (theirs->value.n) {
-                struct label *clash = ARENA_NEW(a, struct label);
-                *clash = *theirs;
-                clashes[clashes_n++] = clash;
-            }
-            set(v, &n, t->name, t->value);
+            if (theirs->value.n)
+                clashes[clashes_n++] = *theirs;
+            *theirs = target.v[i];
         }
     }
-    if (clashes_n)
-        move_clashes(v, &n, clashes, clashes_n, a);
+    ASSERT(n + clashes_n <= exposed.n + target.n); /* each of the target's adds one at most */
+    move_clashes(v, &n, clashes, clashes_n, a);
     return finish(v, n);
 }
 

@@ -19,6 +19,7 @@ struct str target_health_text(enum target_health h)
 {
     static const struct str texts[] = { [TARGET_UNKNOWN] = STR_INIT("unknown"), [TARGET_UP] = STR_INIT("up"),
                                         [TARGET_DOWN] = STR_INIT("down") };
+    ASSERT((size_t)h < ARRAY_LEN(texts));
     return texts[h];
 }
 
@@ -183,15 +184,13 @@ static struct str url_of(const struct scrape_config *config, struct labels ls, s
     const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")), .host = labels_get(ls, ADDRESS),
                                 .path = labels_get(ls, STR("__metrics_path__")), .raw_query = buf_view(&query) };
     http_url_write(&text, &u);
-    struct str s = arena_str(a, buf_view(&text));
     buf_deinit(&query);
-    buf_deinit(&text);
-    return s;
+    return arena_str_take(a, &text);
 }
 
 static bool bool_label(struct labels ls, struct str name, bool fallback)
 {
-    bool v = fallback;
+    bool v;
     return num_parse_bool(labels_get(ls, name), &v) ? v : fallback;
 }
 
@@ -203,7 +202,7 @@ uint64_t target_hash(const struct scrape_config *config, struct labels labels, s
 struct target *target_new(const struct scrape_config *config, struct labels labels)
 {
     struct target *t = MEM_NEW(struct target);
-    struct err ignored; /* target_labels() has checked them */
+    struct err ignored;
     atomic_init(&t->refs, 1);
     arena_init(&t->memory, ARENA_NO_LIMIT);
     lock_init(&t->lock);
@@ -218,10 +217,9 @@ struct target *target_new(const struct scrape_config *config, struct labels labe
     t->visible = (struct labels){ visible, n };
     t->url = url_of(config, t->labels, &t->memory);
     t->hash = str_hash(t->url, labels_fingerprint(t->labels));
-    if (!duration_parse(labels_get(labels, INTERVAL), &t->interval_ms, &ignored))
-        t->interval_ms = config->interval_ms;
-    if (!duration_parse(labels_get(labels, TIMEOUT), &t->timeout_ms, &ignored))
-        t->timeout_ms = config->timeout_ms;
+    bool timed = duration_parse(labels_get(labels, INTERVAL), &t->interval_ms, &ignored) &&
+                 duration_parse(labels_get(labels, TIMEOUT), &t->timeout_ms, &ignored);
+    ASSERT(timed && t->timeout_ms <= t->interval_ms); /* target_labels() has checked them */
     t->native_histograms = bool_label(labels, NATIVE, config->native_histograms);
     t->always_classic_histograms = bool_label(labels, ALWAYS_CLASSIC, config->always_classic_histograms);
     t->classic_to_nhcb = bool_label(labels, TO_NHCB, config->classic_to_nhcb);

@@ -14,7 +14,6 @@ static struct {
     struct scrape_cache cache;
     struct cache_walk walk;
     struct buf trace;
-    size_t ends_taken; /* 0: all */
 } w;
 
 static int set_up(void **state)
@@ -54,11 +53,10 @@ static struct known *line(uint32_t id, enum known_kind kind)
     return k;
 }
 
-static bool note_end(void *arg, series_ref ref)
+static void note_end(void *arg, series_ref ref)
 {
     (void)arg;
     buf_byte(&w.trace, (char)ref);
-    return !w.ends_taken || --w.ends_taken;
 }
 
 /* A letter is the line of a series, its capital another line of the same series; "." has no sample for the series that follows, "#" is a
@@ -78,8 +76,7 @@ static const char *page(const char *lines)
     }
     if (!whole)
         cache_walk_begin(&w.walk, &w.cache);
-    const bool stops = w.ends_taken;
-    assert_int_equal(cache_each_ended(&w.walk, note_end, NULL), !stops);
+    cache_each_ended(&w.walk, note_end, NULL);
     buf_c(&w.trace, cache_round_end(&w.walk, whole) ? "*" : "");
     return buf_view(&w.trace).p;
 }
@@ -108,14 +105,6 @@ static void in_a_page_with_repeated_lines_the_place_is_found_16_lines_ahead(void
     assert_string_equal(page("pq"), "??abcdefghijklmno");
     page("abb");
     assert_string_equal(page("abba"), "===?");
-}
-
-static void who_is_told_of_ends_may_stop(void **state)
-{
-    (void)state;
-    page("abc");
-    w.ends_taken = 2;
-    assert_string_equal(page(""), "ab");
 }
 
 static void any_page_is_expected_once_it_was_read(void **state)
@@ -261,7 +250,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CLAIM(after_a_line_that_was_looked_for_its_old_neighbour_is_expected),
         CLAIM(in_a_page_with_repeated_lines_the_place_is_found_16_lines_ahead),
-        CLAIM(who_is_told_of_ends_may_stop),
         CLAIM(any_page_is_expected_once_it_was_read),
         CLAIM(memory_follows_a_page_that_has_shrunk_by_more_than_a_little),
         CLAIM(a_family_changes_only_by_what_its_line_says),

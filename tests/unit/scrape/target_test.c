@@ -12,15 +12,17 @@ static const struct scrape_config job = { .job_name = STR_INIT("j"), .interval_m
 
 static struct target *bare_target(void)
 {
-    static struct label v[] = { { STR_INIT("A"), STR_INIT("1") }, { STR_INIT("__address__"), STR_INIT("h") } };
-    return target_new(&job, (struct labels){ v, 2 });
+    static struct label v[] = { { STR_INIT("A"), STR_INIT("1") }, { STR_INIT("__address__"), STR_INIT("h") },
+                                { STR_INIT("__scrape_interval__"), STR_INIT("20s") },
+                                { STR_INIT("__scrape_timeout__"), STR_INIT("4s") } };
+    return target_new(&job, (struct labels){ v, ARRAY_LEN(v) });
 }
 
 static void what_its_labels_do_not_say_is_the_jobs(void **state)
 {
     (void)state;
     struct target *t = bare_target();
-    assert_true(t->interval_ms == 30000 && t->timeout_ms == 5000 && t->classic_to_nhcb && !t->native_histograms);
+    assert_true(t->interval_ms == 20000 && t->timeout_ms == 4000 && t->classic_to_nhcb && !t->native_histograms);
     assert_true(t->visible.n == 1 && t->hash == target_hash(&job, t->labels, &t->memory));
     assert_true(t->last_scrape.s == WIRE_TIME_ZERO.s && str_eq(target_health_text(t->health), STR("unknown")));
     target_release(t);
