@@ -39,6 +39,7 @@ struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labe
     MEM_RESERVE(set->v, set->capacity, set->n + 1);
     set->v[set->n++] = a;
     map64_put(&set->by_key, key, a);
+    ASSERT(set->by_key.count == set->n); /* it was not there */
     return a;
 }
 
@@ -145,6 +146,7 @@ static bool alert_step(const struct rule *r, struct rule_alert *a, rule_time now
 {
     int64_t for_ns = r->spec.for_ms * RULE_NS_PER_MS;
     bool found = a->found;
+    ASSERT(!found || a->state != RULE_INACTIVE); /* a pending one has taken its place */
     a->found = false;
     if (found) {
         a->keep_firing_since = RULE_NEVER;
@@ -183,6 +185,7 @@ static size_t step_all(struct rule *r, rule_time now)
         }
     }
     set->n = kept;
+    ASSERT(set->by_key.count == set->n);
     return active;
 }
 
@@ -203,7 +206,7 @@ static struct str generator_url(struct rule_eval *e)
     buf_reset(&e->scratch);
     buf_str(&e->scratch, w->external_url);
     buf_str(&e->scratch, own ? w->graph_before : STR("/graph?g0.expr="));
-    http_query_escape(&e->scratch, e->rule->query);
+    http_query_escape(&e->scratch, e->rule->spec.expr);
     buf_str(&e->scratch, own ? w->graph_after : STR("&g0.tab=1"));
     return buf_view(&e->scratch);
 }
@@ -245,6 +248,7 @@ static void write_alert(struct rule_eval *e, struct rule_writer *w, const struct
     const struct label alerts[] = { { STR("__name__"), STR("ALERTS") }, { STR("alertstate"), rule_state_text(a->state) } };
     const struct label since = { STR("__name__"), STR("ALERTS_FOR_STATE") };
     struct labels parts[] = { e->rule->spec.labels, a->labels, { alerts, ARRAY_LEN(alerts) } };
+    ASSERT(e->rule->restored); /* A3 */
     writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), 1, NULL); /* alerts differ, and so do their series */
     parts[2] = (struct labels){ &since, 1 };
     writer_add(w, rule_labels(e, parts, ARRAY_LEN(parts)), (double)rule_time_to_wire(a->active_at).s, NULL);
@@ -269,6 +273,7 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
     struct rule *r = e->rule;
     rule_time now = e->turn->at;
     size_t limit = e->group->spec.limit;
+    ASSERT(r->spec.is_alert);
     struct candidate *c = arena_alloc_array(&e->arena, found->n, sizeof *c);
     if (!candidates_of(e, found, c, err))
         return false;

@@ -19,6 +19,7 @@
 static void group_free(struct api_group *x)
 {
     mem_free((char *)(uintptr_t)x->space.p);
+    mem_free((char *)(uintptr_t)x->name.p);
     mem_free((char *)(uintptr_t)x->text.p);
     mem_free(x);
 }
@@ -65,23 +66,19 @@ const struct api_group *api_groups_get(const struct api_groups *g, struct str sp
     return x && x->text.n ? x : NULL;
 }
 
-static char *copy(struct str a, struct str b)
+static struct str copy(struct str s)
 {
-    char *p = mem_alloc(a.n + b.n + 1);
-    if (a.n)
-        memcpy(p, a.p, a.n);
-    if (b.n)
-        memcpy(p + a.n, b.p, b.n);
-    return p;
+    return str_of(mem_dup(s.p, s.n), s.n);
 }
 
 static struct api_group *insert(struct api_groups *g, struct str space, struct str name)
 {
     size_t at = place_of(g, space, name);
     struct api_group *x = MEM_NEW(struct api_group);
-    char *names = copy(space, name);
-    x->space = str_of(names, space.n);
-    x->name = str_of(names + space.n, name.n);
+    ASSERT(g->n < API_GROUPS_MAX);
+    ASSERT(at == g->n || order(g->v[at], space, name) > 0); /* it is not there */
+    x->space = copy(space);
+    x->name = copy(name);
     MEM_RESERVE(g->v, g->capacity, g->n + 1);
     memmove(g->v + at + 1, g->v + at, (g->n - at) * sizeof(struct api_group *));
     g->v[at] = x;
@@ -114,7 +111,9 @@ static void change(struct api_groups *g, struct api_group *x, struct str text, w
 {
     char *old = (char *)(uintptr_t)x->text.p;
     g->bytes += text.n - x->text.n;
-    x->text = str_of(copy(text, STR_EMPTY), text.n);
+    ASSERT(g->bytes <= API_GROUPS_BYTES_MAX);
+    ASSERT(at >= x->at); /* the newest wins */
+    x->text = copy(text);
     x->hash = hash_xxh64(text);
     x->at = at;
     x->unsaved = true;
@@ -221,7 +220,7 @@ static bool read_record(struct str bytes, struct record *r)
 static void merge(struct api_groups *g, const struct record *r, wall_ms now)
 {
     struct api_group *x = find(g, r->space, r->name);
-    struct err ignored = { 0 };
+    struct err ignored;
     bool newer = !x || r->at > x->at || (r->at == x->at && str_cmp(r->text, x->text) > 0);
     bool over = r->text.n == 0 && r->at < now - REMEMBER_MS;
     if (r->at <= 0 || r->at > now + AHEAD_MS || !newer || over || !check(g, x, r->space, r->name, r->text, &ignored))

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 
+enum batch { FIRST, BETWEEN, LAST };
 struct dependencies {
     const struct rule_group *g;
     size_t rule;
@@ -40,10 +41,8 @@ static bool on_node(void *arg, const struct promql_node *n)
     const struct matcher *name = matcher_of(ms, STR("__name__")), *alertname = matcher_of(ms, STR("alertname"));
     d->unclear = d->unclear || !name;
     for (size_t i = 0; name && i < d->rule; i++) {
-        if (!reads(name, alertname, &d->g->rules[i]))
-            continue;
-        d->depends[d->rule] = true;
-        d->needed[i] = true;
+        if (reads(name, alertname, &d->g->rules[i]))
+            d->depends[d->rule] = d->needed[i] = true;
     }
     return true;
 }
@@ -55,14 +54,14 @@ void batches_plan(struct rule_group *g)
     for (; d.rule < n; d.rule++)
         promql_walk(promql_root(g->rules[d.rule].expr), on_node, &d);
     g->order = arena_alloc_array(&g->arena, n, sizeof *g->order);
-    for (int pass = 0; pass < 3; pass++)
-        for (size_t i = 0; i < n; i++) {
-            bool depends = d.depends[i] || d.unclear, needed = d.needed[i] || d.unclear;
-            if ((depends ? needed ? 1 : 2 : 0) == pass)
+    for (enum batch b = FIRST; b <= LAST; b++) {
+        g->first_batch = g->last_batch;
+        g->last_batch = placed;
+        for (size_t i = 0; i < n; i++)
+            if (b == (d.unclear ? BETWEEN : !d.depends[i] ? FIRST : d.needed[i] ? BETWEEN : LAST))
                 g->order[placed++] = i;
-            g->first_batch = pass == 0 ? placed : g->first_batch;
-            g->last_batch = pass == 1 ? placed : g->last_batch;
-        }
+    }
+    ASSERT(placed == n);
     mem_free(d.depends);
     mem_free(d.needed);
 }

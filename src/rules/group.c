@@ -23,8 +23,8 @@ static bool parse_expr(struct rule *r, struct arena *a, struct str text, unsigne
         return false;
     promql_print(&canonical, promql_root(e));
     promql_expr_free(e);
-    r->query = arena_str_take(a, &canonical);
-    r->expr = promql_parse(r->query, features, err);
+    r->spec.expr = arena_str_take(a, &canonical);
+    r->expr = promql_parse(r->spec.expr, features, err);
     return r->expr != NULL;
 }
 
@@ -40,7 +40,6 @@ static bool rule_init(struct rule *r, struct rule_group *g, const struct rule_sp
     r->restored = !g->spec.restores;
     if (!parse_expr(r, a, s->expr, g->spec.features, err))
         return err_wrap(err, "group \"%.*s\", rule \"%.*s\"", STR_ARG(g->spec.name), STR_ARG(s->name));
-    r->spec.expr = r->query;
     texts_init(r, a);
     return true;
 }
@@ -101,9 +100,10 @@ void rule_report(const struct rule_eval *e, const char *what, const struct err *
     const struct rule_group *g = e->group;
     struct rule_report r = { .file = g->spec.file, .group = g->spec.name, .what = what, .err = err, .at = e->query_ms,
                              .stats = stats, .begun = e->begun };
+    ASSERT(what ? err != NULL : e->rule != NULL);
     if (e->rule) {
         r.rule = e->rule->spec.name;
-        r.query = what ? e->rule->query : e->asked;
+        r.query = what ? e->rule->spec.expr : e->asked;
         r.index = (size_t)(e->rule - g->rules);
     }
     if (e->world->report)
@@ -191,7 +191,7 @@ static bool record(struct rule_eval *e, const struct rule_elements *found, struc
 static void set_health(struct rule_group *g, struct rule *r, const struct err *err)
 {
     struct str text = err ? err_text(err) : STR_EMPTY;
-    if (!err && r->last_error.n == 0 && r->health[0] == 'o')
+    if (!err && r->health[0] == 'o')
         return;
     char *kept = text.n ? mem_dup(text.p, text.n) : NULL;
     lock_take(&g->lock);
@@ -212,7 +212,9 @@ static void evaluate_rule(struct rule_eval *e)
     arena_init_recycled(&e->arena, ARENA_NO_LIMIT);
     bool ok = rule_query(e, r->expr, e->query_ms, &result, &found, &err) &&
               (r->spec.is_alert ? alerting_evaluate(e, &found, &err) : record(e, &found, &err));
-    if (!ok && !e->refused && err.code != ERR_CANCELLED)
+    ASSERT(!ok || !e->refused);
+    r->failed = !ok && !e->refused;
+    if (r->failed && err.code != ERR_CANCELLED)
         rule_report(e, "Evaluating rule failed", &err, NULL);
     set_health(g, r, ok ? NULL : &err);
     double seconds = stopwatch_seconds(watch);
@@ -220,8 +222,7 @@ static void evaluate_rule(struct rule_eval *e)
     r->evaluation_s = seconds;
     r->evaluated_at = e->turn->now;
     lock_give(&g->lock);
-    r->failed = e->failed = !ok && !e->refused;
-    stats_rule(g, seconds, e->failed);
+    stats_rule(g, seconds, r->failed);
     promql_result_free(result);
     arena_deinit(&e->arena);
     buf_deinit(&e->scratch);
@@ -258,12 +259,13 @@ static void run_rule(struct turn_run *t, const struct rule_world *w, size_t i)
     if (rule_stopped(w))
         return;
     evaluate_rule(&e);
-    atomic_fetch_add(&t->samples, e.failed ? 0 : e.samples);
+    atomic_fetch_add(&t->samples, e.rule->failed ? 0 : e.samples);
 }
 
 static void run_ordered(void *ctx, size_t i)
 {
     struct turn_run *t = ctx;
+    ASSERT(t->first + i < t->group->spec.rules_count);
     run_rule(t, t->world, t->group->order[t->first + i]);
 }
 
@@ -326,7 +328,7 @@ void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const
 
 static bool rule_eq(const struct rule *a, const struct rule *b)
 {
-    return a->spec.is_alert == b->spec.is_alert && str_eq(a->spec.name, b->spec.name) && str_eq(a->query, b->query) &&
+    return a->spec.is_alert == b->spec.is_alert && str_eq(a->spec.name, b->spec.name) && str_eq(a->spec.expr, b->spec.expr) &&
            a->spec.for_ms == b->spec.for_ms && a->spec.keep_firing_ms == b->spec.keep_firing_ms &&
            labels_eq(a->spec.labels, b->spec.labels) && labels_eq(a->spec.annotations, b->spec.annotations);
 }
@@ -354,6 +356,7 @@ static struct rule *predecessor(const struct rule_group *from, const bool *taken
 
 void rule_group_inherit(struct rule_group *g, struct rule_group *from)
 {
+    ASSERT(g != from); /* G2 */
     bool *taken = mem_alloc_array(from->spec.rules_count, sizeof *taken);
     lock_take(&from->lock); /* of the two only this one has readers */
     g->evaluation_s = from->evaluation_s;
@@ -413,6 +416,7 @@ struct str rule_state_text(enum rule_state s)
 {
     static const struct str texts[] = { [RULE_UNKNOWN] = STR_INIT("unknown"), [RULE_INACTIVE] = STR_INIT("inactive"),
                                         [RULE_PENDING] = STR_INIT("pending"), [RULE_FIRING] = STR_INIT("firing") };
+    ASSERT((size_t)s < ARRAY_LEN(texts));
     return texts[s];
 }
 
@@ -427,7 +431,7 @@ void rule_group_read(struct rule_group *g, const struct rule_reader *reader)
     for (size_t i = 0; reader->rule && i < g->spec.rules_count; i++) {
         const struct rule *r = &g->rules[i];
         const struct rule_view v = {
-            .is_alert = r->spec.is_alert, .name = r->spec.name, .query = r->query, .labels = r->spec.labels,
+            .is_alert = r->spec.is_alert, .name = r->spec.name, .query = r->spec.expr, .labels = r->spec.labels,
             .annotations = r->spec.annotations, .for_ms = r->spec.for_ms, .keep_firing_ms = r->spec.keep_firing_ms,
             .state = alerting_state(r), .health = str_c(r->health), .last_error = r->last_error,
             .evaluation_s = r->evaluation_s, .evaluated_at = r->evaluated_at,

@@ -21,7 +21,7 @@ struct schedule {
     rule_time at;
     bool working;
     struct schedule *held;    /* its successor, which waits for it */
-    struct schedule *waits;   /* the other way round */
+    bool waits;               /* it is such a successor */
     bool removed, retired;    /* retired: its series have ended */
     rule_time removed_at;
 };
@@ -43,6 +43,7 @@ struct rule_manager *rule_manager_new(struct rule_stats *stats)
 
 static void schedule_free(struct schedule *s)
 {
+    ASSERT(!s->working);
     rule_group_release(s->group);
     mem_free(s);
 }
@@ -92,20 +93,17 @@ rule_time rule_turn_before(const struct rule_group_spec *g, rule_time now)
     return now - (now - offset) % interval;
 }
 
-static rule_time turn_before(const struct schedule *s, rule_time now)
-{
-    return rule_turn_before(&s->group->spec, now);
-}
-
 static bool take_turn(struct schedule *s, rule_time now, struct rule_work *out)
 {
     int64_t interval = interval_ns(s);
+    ASSERT(!s->removed && !s->held); /* it is in force */
     if (now < s->at)
-        s->at = turn_before(s, now); /* the clock went back */
+        s->at = rule_turn_before(&s->group->spec, now); /* the clock went back */
     if (s->working || s->waits || now - s->at < interval)
         return false;
     int64_t turns = (now - s->at) / interval;
     s->at += turns * interval;
+    ASSERT(s->at <= now); /* M2 */
     s->working = true;
     stats_scheduled(s->group, (size_t)(turns - 1));
     *out = (struct rule_work){ .group = s->group, .turn = { .at = s->at, .now = now } };
@@ -114,8 +112,9 @@ static bool take_turn(struct schedule *s, rule_time now, struct rule_work *out)
 
 static bool take_retired(struct schedule *s, rule_time now, struct rule_work *out)
 {
-    if (s->working || !s->removed || now - s->removed_at < 2 * interval_ns(s))
+    if (s->working || now - s->removed_at < 2 * interval_ns(s))
         return false;
+    ASSERT(s->removed && !s->retired); /* the others go when they are done */
     s->working = s->retired = true;
     *out = (struct rule_work){ .group = s->group, .retires = true, .turn = { .at = s->removed_at, .now = now } };
     return true;
@@ -142,7 +141,7 @@ rule_time rule_manager_deadline(const struct rule_manager *m)
     }
     for (size_t i = 0; i < m->old_count; i++) {
         const struct schedule *s = m->old[i];
-        if (!s->working && s->removed && s->removed_at + 2 * interval_ns(s) < first)
+        if (!s->working && s->removed_at + 2 * interval_ns(s) < first)
             first = s->removed_at + 2 * interval_ns(s);
     }
     return first;
@@ -163,13 +162,15 @@ static int schedule_order(const void *a, const void *b)
 
 static void succeed(struct schedule *old, struct schedule *s, rule_time now)
 {
+    ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
-    s->waits = old->held = NULL;
-    s->at = turn_before(s, now);
+    s->waits = false;
+    s->at = rule_turn_before(&s->group->spec, now);
 }
 
 static void keep_old(struct rule_manager *m, struct schedule *s)
 {
+    ASSERT(s->removed || (s->held && s->working));
     s->group->superseded = true;
     MEM_RESERVE(m->old, m->old_capacity, m->old_count + 1);
     m->old[m->old_count++] = s;
@@ -177,13 +178,14 @@ static void keep_old(struct rule_manager *m, struct schedule *s)
 
 static struct schedule *replace(struct rule_manager *m, struct schedule *old, struct schedule *s, rule_time now)
 {
+    ASSERT(!old->waits); /* all was settled */
     if (rule_group_eq(old->group, s->group)) {
         schedule_free(s);
         return old;
     }
     if (old->working) {
         old->held = s;
-        s->waits = old;
+        s->waits = true;
         keep_old(m, old);
     } else {
         succeed(old, s, now);
@@ -219,7 +221,7 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
     for (size_t i = 0; i < n; i++) {
         v[i] = MEM_NEW(struct schedule);
         v[i]->group = groups[i];
-        v[i]->at = turn_before(v[i], now);
+        v[i]->at = rule_turn_before(&groups[i]->spec, now);
     }
     mem_sort(v, n, sizeof *v, schedule_order);
     for (size_t i = 0; i < n; i++) {
@@ -243,7 +245,7 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
 bool rule_manager_settled(const struct rule_manager *m)
 {
     for (size_t i = 0; i < m->old_count; i++)
-        if (m->old[i]->working && (m->old[i]->held || m->old[i]->removed))
+        if (m->old[i]->working)
             return false;
     return true;
 }
@@ -277,6 +279,7 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
 {
     for (size_t i = 0; i < m->n; i++) {
         if (m->v[i]->group == g) {
+            ASSERT(m->v[i]->working);
             m->v[i]->working = false;
             return;
         }

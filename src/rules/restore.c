@@ -85,7 +85,7 @@ static void ask_replicas(struct rule_eval *e, struct stored_states *out)
     const double now_s = (double)(e->turn->now / RULE_NS_PER_SECOND);
     const struct matchers ms = matchers_of(e);
     struct buf text = { 0 };
-    struct rule_elements found = { 0 };
+    struct rule_elements found;
     struct err ignored;
     matchers_write(&text, &ms);
     const struct rule_question q = { buf_view(&text), e->turn->now / RULE_NS_PER_MS, true };
@@ -145,9 +145,9 @@ static bool look_here(struct rule_eval *e, rule_time down, struct look_back *out
     run.step_ms = out->step_ms;
     run.is_range = true;
     if (w->query_begins)
-        e->begun = w->query_begins(w->arg, e->rule->query);
+        e->begun = w->query_begins(w->arg, e->rule->spec.expr);
     bool ok = promql_run(e->rule->expr, &run, &out->result, err);
-    e->asked = e->rule->query;
+    e->asked = e->rule->spec.expr;
     rule_report(e, NULL, ok ? NULL : err, ok ? &out->result->stats : NULL);
     if (!ok)
         return false;
@@ -164,7 +164,7 @@ static bool look_here(struct rule_eval *e, rule_time down, struct look_back *out
 static bool ask_over(struct rule_eval *e, rule_time down, const struct look_back *l, const char *function, struct rule_elements *out, struct err *err)
 {
     struct buf text = { 0 };
-    buf_printf(&text, "%s-(%.*s))[", function, STR_ARG(e->rule->query));
+    buf_printf(&text, "%s-(%.*s))[", function, STR_ARG(e->rule->spec.expr));
     duration_write(&text, l->length_ms);
     buf_byte(&text, ':');
     duration_write(&text, l->step_ms);
@@ -223,6 +223,7 @@ static bool restore_kept(struct rule_eval *e, const struct stored_states *states
             down = states->v[i].down;
     if (down == RULE_NEVER)
         return true;
+    ASSERT(l.length_ms > 0);
     if (l.length_ms / l.step_ms > STEPS_MAX)
         l.step_ms = l.length_ms / STEPS_MAX;
     if (!(e->world->ask ? look_there : look_here)(e, down, &l, err))
@@ -263,6 +264,7 @@ bool restore_alerts(struct rule_group *g, const struct rule_world *w, const stru
 {
     struct stopwatch watch = stopwatch_start();
     bool all = true;
+    ASSERT(g->evaluations_until_restore == 1);
     for (size_t i = 0; i < g->spec.rules_count; i++) {
         struct rule_eval e = { .group = g, .rule = &g->rules[i], .world = w, .turn = turn };
         struct err err = { 0 };

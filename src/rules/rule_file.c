@@ -264,14 +264,12 @@ static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool 
         f->groups_count = 1;
         bool ok = bind_document(&b, type, f->doc.root, f->groups, err);
         f->groups->is_null = false;
-        drop_nulls(f);
         return ok;
     }
     if (!bind_document(&b, type, f->doc.root, groups, err))
         return false;
     f->groups = groups->groups;
     f->groups_count = groups->groups_count;
-    drop_nulls(f);
     return true;
 }
 
@@ -302,6 +300,7 @@ bool rule_file_parse(struct rule_file *f, struct str text, const struct rule_fil
     *f = (struct rule_file){ 0 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
     read_groups(&c, text);
+    drop_nulls(f);
     for (size_t i = 0; i < f->groups_count; i++) {
         c.group = &f->groups[i];
         check_group(&c, &names);
@@ -318,6 +317,7 @@ void rule_file_deinit(struct rule_file *f)
 
 void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *out)
 {
+    ASSERT(group < f->groups_count);
     struct yaml_emitter *e = yaml_emitter_new(out);
     bind_emit(e, &group_bind, &f->groups[group]);
     yaml_emit_finish(e);
@@ -345,6 +345,7 @@ struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, s
                                       struct arena *a)
 {
     static const struct str_map none;
+    ASSERT(group < f->groups_count);
     const struct rule_file_group *g = &f->groups[group];
     struct rule_spec *rules = arena_alloc_array(a, g->rules_count, sizeof *rules);
     for (size_t i = 0; i < g->rules_count; i++) {

@@ -56,9 +56,8 @@ struct active_alerts {
 };
 
 struct rule {
-    struct rule_spec spec; /* in the group's arena */
+    struct rule_spec spec; /* in the group's arena; its expression in canonical form */
     struct promql_expr *expr;
-    struct str query; /* canonical */
     struct template_renderer *renderer; /* NULL: no text has an action */
     struct str *label_texts, *annotation_texts; /* with the variables before them; empty: no template */
     struct written_series written;
@@ -114,7 +113,6 @@ struct rule_eval {
     struct str asked; /* its text: the rule's, or a template's */
     uint64_t own_steps; /* left to the rendering that runs */
     bool refused; /* the store did not take all; the rule is not well, but has been evaluated */
-    bool failed;
 };
 
 bool rule_stopped(const struct rule_world *w); /* the turn is cancelled */

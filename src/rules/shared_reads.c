@@ -89,7 +89,7 @@ static bool keep_all(struct shared_reads *r, struct shared_querier *q, const str
     struct columns c = { 0 };
     struct err ignored;
     struct series_set *set;
-    struct series *s = NULL;
+    struct series *s;
     struct kept_series **end = &read->first;
     const struct part part = part_of(&q->base, hints);
     if (!storage_querier(r->inner, &r->arena, q->base.mint, q->base.maxt, &read->querier, &ignored))
@@ -122,7 +122,7 @@ static uint64_t key_of(struct shared_reads *r, const struct querier *q, const st
     buf_byte(&r->scratch, hints && hints->newest ? 'n' : ' ');
     buf_i64(&r->scratch, r->at_ms - part.maxt);
     matchers_write(&r->scratch, ms);
-    return str_hash(buf_view(&r->scratch), 0) | 1;
+    return str_hash(buf_view(&r->scratch), 0);
 }
 
 static size_t count_of(const struct map64 *m, uint64_t key)
@@ -217,6 +217,7 @@ void shared_reads_init(struct shared_reads *r)
 void shared_reads_begin(struct shared_reads *r, struct storage *inner, int64_t at_ms)
 {
     struct map64 before = r->before;
+    ASSERT(!r->first); /* the turn before has ended */
     r->before = r->now;
     r->now = before;
     map64_reset(&r->now);
@@ -242,14 +243,12 @@ void shared_reads_end(struct shared_reads *r)
         matchers_free(&read->matchers);
     }
     r->first = NULL;
-    arena_deinit(&r->arena);
-    arena_init_recycled(&r->arena, ARENA_NO_LIMIT);
+    arena_deinit(&r->arena); /* it stays usable */
 }
 
 void shared_reads_deinit(struct shared_reads *r)
 {
     shared_reads_end(r);
-    arena_deinit(&r->arena);
     map64_deinit(&r->before);
     map64_deinit(&r->now);
     buf_deinit(&r->scratch);

@@ -106,7 +106,7 @@ static bool query(void *arg, struct tval_call *c, struct str text, struct tval *
     struct promql_expr *expr = promql_parse(text, e->world->query.features, err);
     bool ok = expr && rule_query(e, expr, e->turn->at / RULE_NS_PER_MS, &result, &found, err);
     if (ok) {
-        struct template_sample *v = arena_alloc_array(c->arena, found.n + 1, sizeof *v);
+        struct template_sample *v = arena_alloc_array(c->arena, found.n, sizeof *v);
         for (size_t i = 0; i < found.n; i++)
             v[i] = (struct template_sample){ labels_copy(c->arena, found.v[i].labels), copy_value(c->arena, &found.v[i]) };
         *out = tval_ref(&template_vector_class, v, found.n);
@@ -180,6 +180,7 @@ static struct labels render_all(struct rule_eval *e, const struct rule_element *
     const struct alert_data data = { .labels = x->labels, .external_labels = w->external_labels,
                                      .external_url = w->external_url, .v = x->v, .h = x->h };
     struct label *out = NULL;
+    ASSERT(e->rule->spec.is_alert); /* others have no texts */
     for (size_t i = 0; i < ls.n; i++) {
         if (texts[i].n == 0)
             continue;

@@ -21,7 +21,7 @@ struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct label
         buf_str(scratch, ls.v[i].value);
         buf_byte(scratch, '\xff');
     }
-    XXH128_hash_t h = XXH3_128bits_withSeed(scratch->p ? scratch->p : "", scratch->n, seed);
+    XXH128_hash_t h = XXH3_128bits_withSeed(buf_view(scratch).p, scratch->n, seed);
     return (struct series_key){ h.low64, h.high64 };
 }
 
@@ -54,6 +54,7 @@ static size_t map_find(const struct map64 *m, const struct written_list *l, stru
 
 static void make_maps(struct written_series *w)
 {
+    ASSERT(w->next.n == w->at); /* W1: so far this evaluation is the last one again */
     for (size_t i = 0; i < w->last.n; i++)
         map_add(&w->last_by_key, w->last.v[i].key, i);
     for (size_t i = 0; i < w->next.n; i++)
@@ -112,6 +113,7 @@ struct written *written_gone(struct written_series *w, size_t *cursor)
 void written_commit(struct written_series *w)
 {
     size_t kept = 0;
+    ASSERT(w->mapped || w->next.n <= w->last.n); /* W1 */
     for (size_t i = 0; i < w->next.n; i++)
         if (!w->next.v[i].refused)
             w->next.v[kept++] = w->next.v[i];
@@ -119,7 +121,6 @@ void written_commit(struct written_series *w)
     struct written_list last = w->last;
     w->last = w->next;
     w->next = last;
-    w->next.n = 0;
     drop_maps(w);
 }
 
@@ -129,5 +130,4 @@ void written_deinit(struct written_series *w)
     mem_free(w->next.v);
     mem_free(w->again);
     drop_maps(w);
-    *w = (struct written_series){ 0 };
 }
