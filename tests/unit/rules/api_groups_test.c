@@ -265,6 +265,46 @@ static void a_peer_is_told_only_what_it_lacks(void **state)
     api_groups_deinit(&listener);
 }
 
+static void what_is_heard_again_changes_nothing(void **state)
+{
+    struct api_groups x = { 0 }, y = { 0 };
+    struct buf file = { 0 }, answer = { 0 };
+    struct str space;
+    struct err err;
+    (void)state;
+    set(&x, "s", "first", "1\n", 1 - NOW); /* the earliest time that is one */
+    api_groups_write(&x, &file);
+    for (int i = 0; i < 2; i++) {
+        assert_true(api_groups_hear(&y, buf_view(&file), NOW, &answer, &err));
+        assert_int_equal(api_groups_unsaved(&y, &space), i == 0);
+    }
+    assert_true(api_groups_hear(&y, STR("\11\12\1s\22\1g\42\1t"), NOW, &answer, &err)); /* without a time */
+    assert_int_equal(y.n, 1);
+    set(&y, "s", "first", "0\n", 1 - NOW); /* in the same millisecond, and it would lose a tie */
+    assert_int_equal(y.v[0]->at, 2);
+    buf_deinit(&file);
+    api_groups_deinit(&x);
+    api_groups_deinit(&y);
+}
+
+static void much_that_is_missing_is_told_in_several_rounds(void **state)
+{
+    struct api_groups x = { 0 }, y = { 0 };
+    struct buf text = { 0 };
+    (void)state;
+    buf_fill(&text, 'x', API_GROUP_BYTES_MAX);
+    for (char name[] = "a"; *name <= 'e'; ++*name)
+        set(&x, "s", name, text.p, 0);
+    (void)talk(&x, &y, 0);
+    assert_int_equal(y.n, 4);
+    (void)talk(&x, &y, 0);
+    assert_int_equal(y.n, 5);
+    buf_deinit(&text);
+    api_groups_deinit(&x);
+    api_groups_deinit(&y);
+    assert_true(y.n == 0 && y.bytes == 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -276,6 +316,8 @@ int main(void)
         cmocka_unit_test(each_limit_may_be_reached_and_not_passed),
         cmocka_unit_test(deletions_are_kept_for_a_week_and_until_they_are_saved),
         cmocka_unit_test(a_peer_is_told_only_what_it_lacks),
+        cmocka_unit_test(what_is_heard_again_changes_nothing),
+        cmocka_unit_test(much_that_is_missing_is_told_in_several_rounds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

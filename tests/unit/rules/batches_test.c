@@ -68,12 +68,29 @@ static void a_selector_without_a_name_may_read_anything(void **state)
     check(rules, 2, "[]x;{job=\"j\"};[]");
 }
 
+static void a_rule_waits_only_for_the_alerts_that_it_may_select(void **state)
+{
+    (void)state;
+    const struct rule_spec rules[] = { ALERT("One", "x"), RECORD("r", "y"), ALERT("Two", "One"), ALERT("Three", "r"),
+                                       RECORD("s", "ALERTS_FOR_STATE{alertname=\"Two\"}"), RECORD("t", "ALERTS{alertname=\"r\"}") };
+    check(rules, 6, "[ALERTS{alertname=\"r\"};y;x;]One;[ALERTS_FOR_STATE{alertname=\"Two\"};r;]");
+    check((struct rule_spec[]){ ALERT("One", "x"), RECORD("r", "ALERTS") }, 2, "[x;][ALERTS;]");
+}
+
+static void a_rule_does_not_wait_for_itself_or_for_later_ones(void **state)
+{
+    (void)state;
+    check((struct rule_spec[]){ RECORD("a", "a + b"), RECORD("b", "x") }, 2, "[x;a + b;][]");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_what_is_independent_runs_side_by_side),
         cmocka_unit_test(rules_that_look_at_alerts_wait_for_them),
         cmocka_unit_test(a_selector_without_a_name_may_read_anything),
+        cmocka_unit_test(a_rule_waits_only_for_the_alerts_that_it_may_select),
+        cmocka_unit_test(a_rule_does_not_wait_for_itself_or_for_later_ones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -128,6 +128,8 @@ static void say_rule(void *arg, const struct rule_view *r)
     (void)arg;
     scenario_say("%.*s: %.*s%s%.*s", STR_ARG(r->name), STR_ARG(r->health), r->last_error.n ? ", " : "",
                  STR_ARG(r->last_error));
+    if (scenario_has("times"))
+        scenario_say("  %.*s, evaluated at %s", STR_ARG(rule_state_text(r->state)), show_time(r->evaluated_at));
     for (size_t i = 0; i < r->alerts_count; i++) {
         const struct rule_alert *a = r->alerts[i];
         scenario_say("  %s %s %.*s %g: active %s, fired %s, missed %s, resolved %s", scenario_show(a->labels),
@@ -137,6 +139,7 @@ static void say_rule(void *arg, const struct rule_view *r)
     }
 }
 
+/* state [--group] [--times] */
 static void state(void)
 {
     rule_group_read(w.groups->v[0],

@@ -133,12 +133,32 @@ static void templates_that_are_cut_short_make_no_other_alert(void **state)
     turns_give(w, false, texts, "--");
 }
 
+static void a_query_of_a_template_counts_as_many_steps(void **state)
+{
+    (void)state;
+    const char *heavy = "{{ if match \"a.{300}\" (printf \"%160000s\" \"\") }}{{ end }}ok";
+    const char *const texts[] = { heavy, heavy, "{{ range 3 }}{{ $r := query \"1\" }}{{ end }}ok",
+                                  "{{ range 5 }}{{ $r := query \"1\" }}{{ end }}ok" };
+    turns_give((struct rule_world){ 0 }, true, texts, "keke");
+}
+
+static void a_group_with_an_expression_that_does_not_parse_is_none(void **state)
+{
+    (void)state;
+    const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("x") }, { .name = STR("s"), .expr = STR("(") } };
+    struct err err;
+    assert_null(rule_group_new(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = 2 }, &err));
+    assert_string_equal(err.text, "group \"g\", rule \"s\": 1:2: parse error: unclosed left parenthesis");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(groups_are_equal_while_nothing_of_them_differs),
         cmocka_unit_test(the_templates_of_a_posted_group_are_bounded_together),
         cmocka_unit_test(templates_that_are_cut_short_make_no_other_alert),
+        cmocka_unit_test(a_query_of_a_template_counts_as_many_steps),
+        cmocka_unit_test(a_group_with_an_expression_that_does_not_parse_is_none),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

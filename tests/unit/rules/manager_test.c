@@ -310,6 +310,209 @@ static void groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone(
     end(&w);
 }
 
+static void the_offset_is_prometheuss_hash_of_file_and_name(void **state)
+{
+    (void)state;
+    static const struct {
+        size_t n;
+        struct str size; /* as its labels have it */
+    } files[] = { { 1, STR_INIT("\x01") }, { 254, STR_INIT("\xfe") }, { 255, STR_INIT("\xff\xff\x00\x00") },
+                  { 0x030201, STR_INIT("\xff\x01\x02\x03") } };
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        struct buf b = { 0 };
+        buf_c(&b, "\4file");
+        buf_str(&b, files[i].size);
+        buf_fill(&b, 'f', files[i].n);
+        buf_c(&b, "\4name\1g");
+        const struct rule_group_spec g = { .file = str_sub(buf_view(&b), 5 + files[i].size.n, files[i].n),
+                                           .name = STR("g"), .interval_ms = 10000 };
+        const rule_time turn = START + (rule_time)(hash_xxh64(buf_view(&b)) % (10 * SECOND));
+        assert_int_equal(rule_turn_before(&g, turn), turn);
+        assert_int_equal(rule_turn_before(&g, turn - 1), turn - 10 * SECOND);
+        buf_deinit(&b);
+    }
+}
+
+static struct rule_work take(struct world *w, rule_time now)
+{
+    struct rule_work work;
+    assert_true(rule_manager_next(w->m, now, &work));
+    assert_int_equal(work.turn.now, now);
+    return work;
+}
+
+static void finish(struct world *w, rule_time now, struct rule_work work)
+{
+    do_work(w, &work);
+    rule_manager_done(w->m, now, work.group);
+}
+
+/* Nothing is to be done before it. */
+static struct rule_work take_at_deadline(struct world *w, rule_time deadline)
+{
+    struct rule_work work;
+    assert_int_equal(rule_manager_deadline(w->m), deadline);
+    assert_false(rule_manager_next(w->m, deadline - 1, &work));
+    return take(w, deadline);
+}
+
+static rule_time turn_after(const char *group, rule_time now)
+{
+    const struct rule_group_spec g = { .file = STR("f"), .name = str_c(group), .interval_ms = 10000 };
+    return rule_turn_before(&g, now) + 10 * SECOND;
+}
+
+static void the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on(void **state)
+{
+    (void)state;
+    const struct shape shapes[] = { RECORDS("a", "r", "1"), RECORDS("b", "s", "1"), RECORDS("c", "t", "1") };
+    struct rule_work work[3];
+    struct world w;
+    begin(&w);
+    apply(&w, START, shapes, 3);
+    for (size_t i = 0; i < 3; i++) {
+        work[i] = take_at_deadline(&w, rule_manager_deadline(w.m));
+        assert_int_equal(work[i].turn.at, turn_after(rule_group_name(work[i].group).p, START));
+        assert_true(!work[i].retires && (i == 0 || work[i - 1].turn.at < work[i].turn.at));
+    }
+    assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
+    for (size_t i = 3; i-- > 0;) {
+        finish(&w, START + 10 * SECOND, work[i]);
+        assert_int_equal(rule_manager_deadline(w.m), work[i].turn.at + 10 * SECOND);
+    }
+    end(&w);
+}
+
+static void add_seconds(void *arg, const struct rule_view *r)
+{
+    ((double *)arg)[1] += r->evaluation_s;
+}
+
+static void note_seconds(void *arg, const struct rule_group_view *g)
+{
+    ((double *)arg)[0] = g->evaluation_s;
+}
+
+static void turns_are_counted_whether_they_were_missed_or_not(void **state)
+{
+    (void)state;
+    struct world w;
+    double seconds[2] = { 0 };
+    begin_counting(&w);
+    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    const rule_time first = rule_manager_deadline(w.m);
+    finish(&w, first, take(&w, first));
+    const struct rule_work late = take(&w, first + 39 * SECOND);
+    finish(&w, first + 39 * SECOND, late);
+    assert_true(turns_of(&w, "f;g") == 4);
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
+    rule_group_read(late.group, &(struct rule_reader){ seconds, note_seconds, add_seconds });
+    rule_group_read(late.group, &(struct rule_reader){ 0 });
+    assert_true(seconds[0] > 0 && seconds[1] > 0);
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_last_duration_seconds", "f;g") == seconds[0]);
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_last_rule_duration_sum_seconds", "f;g") == seconds[1]);
+    end(&w);
+}
+
+/* Takes the reference. */
+static void expect_list(struct rule_list *l, const char *want)
+{
+    struct buf b = { 0 };
+    for (size_t i = 0; i < l->n; i++)
+        buf_printf(&b, "%.*s;%.*s ", STR_ARG(rule_group_file(l->v[i])), STR_ARG(rule_group_name(l->v[i])));
+    assert_string_equal(buf_view(&b).p, want);
+    buf_deinit(&b);
+    rule_list_release(l);
+}
+
+static void a_list_is_by_file_then_name_and_outlives_its_groups_time(void **state)
+{
+    (void)state;
+    const struct shape shapes[] = { { "a", "r", "1", .file = "y" }, { "c", "r", "1", .file = "x" }, { "b", "r", "1", .file = "x" } };
+    struct world w;
+    begin(&w);
+    apply(&w, START, shapes, 3);
+    struct rule_list *l = rule_manager_list(w.m);
+    apply(&w, START, shapes + 1, 1);
+    expect_list(rule_manager_list(w.m), "x;c ");
+    end(&w);
+    expect_list(rule_list_retain(l), "x;b x;c y;a ");
+    expect_list(l, "x;b x;c y;a ");
+    rule_manager_free(NULL);
+}
+
+static void a_group_that_did_not_change_goes_on_as_it_is(void **state)
+{
+    (void)state;
+    const struct shape shapes[] = { { "b", "r", "1", .of_api = true }, RECORDS("a", "s", "1"), RECORDS("c", "t", "1") };
+    struct world w;
+    begin_counting(&w);
+    apply(&w, START, shapes, 1);
+    const struct rule_work work = take_at_deadline(&w, turn_after("b", START));
+    apply(&w, work.turn.at, shapes, 3);
+    assert_true(rule_manager_settled(w.m) && !rule_group_in_the_way(work.group));
+    finish(&w, work.turn.at, work);
+    apply(&w, work.turn.at + 11 * SECOND, shapes, 1); /* its turn is overdue */
+    const struct rule_work next = take_at_deadline(&w, work.turn.at + 10 * SECOND);
+    assert_ptr_equal(next.group, work.group);
+    finish(&w, next.turn.at, next);
+    assert_true(turns_of(&w, "f;b") == 2 && isnan(turns_of(&w, "f;a")) && isnan(turns_of(&w, "f;c")));
+    end(&w);
+}
+
+static void a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one(void **state)
+{
+    (void)state;
+    for (int of_api = 0; of_api < 2; of_api++) {
+        struct shape alert = { "g", "A", "vector(1)", .for_ms = 30000, .is_alert = true, .of_api = of_api };
+        struct world w;
+        begin_counting(&w);
+        apply(&w, START, &alert, 1);
+        const rule_time t = turn_after("g", START);
+        const struct rule_work old = take(&w, t);
+        alert.expr = "vector(2)";
+        apply(&w, t, &alert, 1);
+        assert_true(rule_group_of_api(old.group) == of_api && rule_group_in_the_way(old.group) == of_api);
+        assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
+        finish(&w, t + 25 * SECOND, old);
+        finish(&w, t + 30 * SECOND, take_at_deadline(&w, t + 30 * SECOND));
+        assert_true(w.told == 1 && turns_of(&w, "f;g") == 2);
+        run_until(&w, t + 60 * SECOND);
+        assert_int_equal(w.retired, 0);
+        end(&w);
+    }
+}
+
+static void a_removed_group_is_retired_two_intervals_later_and_once(void **state)
+{
+    (void)state;
+    const struct shape shapes[] = { RECORDS("b", "r", "1"), RECORDS("a", "s", "1") };
+    struct rule_work none;
+    struct world w;
+    begin_counting(&w);
+    apply(&w, START, shapes, 2);
+    apply(&w, START, shapes, 1);
+    const rule_time t = turn_after("b", START);
+    const struct rule_work last = take(&w, t);
+    apply(&w, t, NULL, 0);
+    assert_true(!rule_manager_settled(w.m) && turns_of(&w, "f;b") == 1);
+    struct rule_work work = take_at_deadline(&w, START + 20 * SECOND);
+    assert_true(work.retires && work.turn.at == START && str_eq(rule_group_name(work.group), STR("a")));
+    assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
+    assert_false(rule_manager_next(w.m, t + 20 * SECOND, &none));
+    finish(&w, t + 15 * SECOND, last);
+    assert_true(isnan(turns_of(&w, "f;b")));
+    finish(&w, t + 15 * SECOND, work);
+    assert_true(rule_manager_settled(w.m));
+
+    apply(&w, t + 15 * SECOND, shapes, 1); /* one of its name has come since */
+    run_until(&w, t + 20 * SECOND);
+    assert_true(w.retired == 2 && w.last_at == t && turns_of(&w, "f;b") == 1);
+    run_until(&w, t + 60 * SECOND);
+    assert_int_equal(w.retired, 2);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -322,6 +525,13 @@ int main(void)
         cmocka_unit_test(series_of_removed_groups_end),
         cmocka_unit_test(an_alert_that_is_kept_firing_survives_a_restart),
         cmocka_unit_test(groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone),
+        cmocka_unit_test(the_offset_is_prometheuss_hash_of_file_and_name),
+        cmocka_unit_test(the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on),
+        cmocka_unit_test(turns_are_counted_whether_they_were_missed_or_not),
+        cmocka_unit_test(a_list_is_by_file_then_name_and_outlives_its_groups_time),
+        cmocka_unit_test(a_group_that_did_not_change_goes_on_as_it_is),
+        cmocka_unit_test(a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one),
+        cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

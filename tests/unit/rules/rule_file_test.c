@@ -116,6 +116,54 @@ static void unknown_fields_can_be_ignored(void **state)
     rule_file_deinit(&f);
 }
 
+static void labels_of_rule_and_group_are_merged_by_name_and_a_limit_is_positive(void **state)
+{
+    (void)state;
+    struct rule_file f;
+    struct buf got = { 0 };
+    assert_true(rule_file_parse(&f, STR("groups:\n"
+                                        "- {name: g, limit: 1, labels: {b: g, d: g, e: g}, rules: [{alert: A, expr: x, labels: {a: r, d: ''}}]}\n"
+                                        "- {name: h, limit: -1, labels: {a: g}, rules: [{record: r, expr: x, labels: {c: r, d: r}}]}\n"), &options));
+    for (size_t i = 0; i < 2; i++) {
+        const struct rule_group_spec s = rule_file_spec(&f, i, STR("x.yml"), 1, &f.arena);
+        buf_printf(&got, "%zu %d", s.limit, s.rules[0].is_alert);
+        labels_write(&got, s.rules[0].labels);
+    }
+    assert_string_equal(got.p, "1 1{a=\"r\", b=\"g\", d=\"\", e=\"g\"}0 0{a=\"g\", c=\"r\", d=\"r\"}");
+    buf_deinit(&got);
+    rule_file_deinit(&f);
+}
+
+static size_t errors_of(const char *head, const char *rule, size_t rules, const struct rule_file_options *o)
+{
+    struct rule_file f;
+    struct buf text = { 0 };
+    buf_c(&text, head);
+    while (rules--)
+        buf_printf(&text, "  - %s\n", rule);
+    const bool ok = rule_file_parse(&f, buf_view(&text), o);
+    const size_t n = f.errors_count;
+    assert_int_equal(ok, n == 0);
+    rule_file_deinit(&f);
+    buf_deinit(&text);
+    return n;
+}
+
+static void errors_are_bounded(void **state)
+{
+    (void)state;
+    assert_int_equal(errors_of("groups:\n- name: g\n  rules:\n", "alert: A", RULE_FILE_ERRORS_MAX + 1, &options), RULE_FILE_ERRORS_MAX);
+}
+
+/* One that does not compile is worth an eighth of what all may take. */
+static void regular_expressions_of_a_posted_group_are_bounded_together(void **state)
+{
+    (void)state;
+    const char *rule = "{alert: A, expr: 'x{a=~\"(\"}'}";
+    assert_int_equal(errors_of("name: g\nrules:\n", rule, 12, &(struct rule_file_options){ .is_group = true }), 9);
+    assert_int_equal(errors_of("groups:\n- name: g\n  rules:\n", rule, 12, &options), 12);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -125,6 +173,9 @@ int main(void)
         cmocka_unit_test(what_is_wrong_in_both_readings_is_told_twice),
         cmocka_unit_test(null_elements_are_left_out_and_other_documents_noticed),
         cmocka_unit_test(unknown_fields_can_be_ignored),
+        cmocka_unit_test(labels_of_rule_and_group_are_merged_by_name_and_a_limit_is_positive),
+        cmocka_unit_test(errors_are_bounded),
+        cmocka_unit_test(regular_expressions_of_a_posted_group_are_bounded_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -213,6 +213,80 @@ static void each_selector_of_a_query_gets_the_samples_of_its_own_time(void **sta
     }
 }
 
+/* The one series that `name` selects in [1000, 3000]; NULL: there is none. */
+static struct series *select_one(struct shared_reads *r, struct arena *a, const char *name, const struct select_hints *hints)
+{
+    const struct matchers ms = { .v = &(struct matcher){ .op = MATCH_EQ, .name = STR("__name__"), .value = str_c(name) }, .n = 1 };
+    struct querier *q;
+    struct series_set *set;
+    struct series *s, *second = NULL;
+    struct err err;
+    assert_true(storage_querier(&r->storage, a, 1000, 3000, &q, &err) && querier_select(q, &ms, hints, &set, &err));
+    assert_true(series_set_next(set, &s, &err) && (!s || series_set_next(set, &second, &err)) && !second);
+    querier_close(q);
+    return s;
+}
+
+static void what_is_kept_is_read_like_any_series_but_has_no_chunks(void **state)
+{
+    struct storage *st = memory_storage_new();
+    struct shared_reads r;
+    struct columns c = { 0 };
+    struct series *s = NULL;
+    struct arena a;
+    struct err err;
+    (void)state;
+    arena_init(&a, ARENA_NO_LIMIT);
+    shared_reads_init(&r);
+    for (int64_t t = 0; t <= 4000; t += 1000)
+        put(st, "x", t, (double)t / 1000);
+    for (int turn = 0; turn < 2; turn++) {
+        shared_reads_end(&r);
+        shared_reads_begin(&r, st, 3000);
+        (void)select_one(&r, &a, "x", NULL);
+        s = select_one(&r, &a, "x", &(struct select_hints){ 0 });
+    }
+    assert_true(series_read(s, 2000, 2000, &c, &err) && series_read(s, 0, 9000, &c, &err) && c.n == 4);
+    assert_memory_equal(c.t, ((int64_t[]){ 2000, 1000, 2000, 3000 }), 4 * sizeof *c.t);
+    assert_memory_equal(c.v, ((double[]){ 2, 1, 2, 3 }), 4 * sizeof *c.v);
+    assert_false(series_chunks(s, 0, 9000, NULL, NULL, &err));
+    assert_non_null(select_one(&r, &a, "x", &(struct select_hints){ .limit = 1 }));
+    assert_non_null(select_one(&r, &a, "x", &(struct select_hints){ .newest = true }));
+    assert_int_equal(r.served, 1);
+    columns_deinit(&c);
+    shared_reads_deinit(&r);
+    arena_deinit(&a);
+    memory_storage_free(st);
+}
+
+static void only_the_last_turn_says_what_is_worth_keeping_and_only_what_fits_is(void **state)
+{
+    static const struct {
+        int times;
+        size_t room, served;
+    } turns[] = { { 1, SHARED_BYTES_MAX, 0 }, { 2, SHARED_BYTES_MAX, 0 }, { 1, SHARED_BYTES_MAX, 0 }, { 2, SHARED_BYTES_MAX, 0 },
+                  { 2, 20000, 1 },            { 2, 15000, 0 },            { 2, 0, 0 } };
+    struct storage *st = memory_storage_new();
+    struct shared_reads r;
+    (void)state;
+    shared_reads_init(&r);
+    for (int64_t t = 1; t <= 1000; t++) /* 16,000 bytes */
+        put(st, "x", t, 1);
+    for (size_t i = 0; i < ARRAY_LEN(turns); i++) {
+        shared_reads_begin(&r, st, 1000);
+        assert_int_equal(r.arena.used_bytes, 0);
+        r.arena.used_bytes = SHARED_BYTES_MAX - turns[i].room;
+        r.served = 0;
+        for (int k = 0; k < turns[i].times; k++)
+            assert_true(ask(&r.storage, "sum_over_time(x[1s])", 1000) == 1000);
+        assert_int_equal(r.served, turns[i].served);
+        assert_true(r.arena.used_bytes <= SHARED_BYTES_MAX);
+        shared_reads_end(&r);
+    }
+    shared_reads_deinit(&r);
+    memory_storage_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -221,6 +295,8 @@ int main(void)
         cmocka_unit_test(what_is_kept_is_of_one_range_and_stays_while_others_are_written),
         cmocka_unit_test(histograms_are_not_kept_and_the_rest_is_the_stores),
         cmocka_unit_test(each_selector_of_a_query_gets_the_samples_of_its_own_time),
+        cmocka_unit_test(what_is_kept_is_read_like_any_series_but_has_no_chunks),
+        cmocka_unit_test(only_the_last_turn_says_what_is_worth_keeping_and_only_what_fits_is),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
