@@ -356,6 +356,27 @@ static void memory_does_not_grow_with_the_page(void **state)
                          allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2000));
 }
 
+static void a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "{a=\"1\"} 1\n", "metric name not set while parsing: \"{a=\"1\"}\"" },
+        { "m{abc=} 1\n", "expected label value, got \"}\" (\"INVALID\") while parsing: \"m{abc=}\"" },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_TEXT, str_c(cases[i][0]));
+        const struct expfmt_mark mark = { str_hash(str_of(cases[i][0], 7), p.seed), 7 };
+        struct labels ls;
+        struct err err;
+        enum expfmt_entry e;
+        bool hit, twice;
+        assert_true(expfmt_next_known(&p, mark, &hit, &e, &err) && hit);
+        assert_false(expfmt_labels(&p, NULL, &ls, &twice, &err));
+        assert_string_equal(err.text, cases[i][1]);
+        parser_end(&p);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -370,6 +391,7 @@ int main(void)
         cmocka_unit_test(only_a_known_series_with_a_plain_number_is_passed_over),
         cmocka_unit_test(labels_and_the_texts_of_errors_are_bounded),
         cmocka_unit_test(memory_does_not_grow_with_the_page),
+        cmocka_unit_test(a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -131,6 +131,8 @@ static void templates_that_are_cut_short_make_no_other_alert(void **state)
     turns_give(w, true, texts, "ke");
     s.how = PROMQL_CANCELLED;
     turns_give(w, false, texts, "--");
+    s.stop = PROMQL_GO_ON;
+    turns_give(w, false, (const char *const[]){ "{{ query \"1\" }}" }, "-"); /* which would renew it */
 }
 
 static void a_query_of_a_template_counts_as_many_steps(void **state)
