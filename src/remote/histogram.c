@@ -7,56 +7,48 @@
 
 /* ---- reading ---- */
 
-struct lists {
-    struct histogram_span *spans[2];
-    size_t spans_count[2];
-    int64_t *deltas[2];
-    size_t deltas_count[2];
-    double *counts[2];
-    size_t counts_count[2];
-    double *custom;
-    size_t custom_count;
+/* The lists by their field numbers: a side has three, one after the other. */
+enum { NEGATIVE = 8, POSITIVE = 11, BOUNDS = 16, FIELDS };
+enum { SPANS, DELTAS, COUNTS, SIDE_LISTS };
+
+#define ITEM_BYTES 8
+_Static_assert(sizeof(struct histogram_span) == ITEM_BYTES, "as a delta and a count");
+struct list {
+    void *v; /* NULL: items are only counted */
+    size_t n;
 };
 
-static bool add_varints(const struct pb_field *f, int64_t *into, size_t *n)
+static bool add(struct list *l, const void *item)
+{
+    if (l->v)
+        memcpy((char *)l->v + l->n * ITEM_BYTES, item, ITEM_BYTES);
+    l->n++;
+    return true;
+}
+
+static bool add_varints(struct pb_field *f, struct list *l)
 {
     uint64_t v;
     bool failed = false;
-    struct str packed = f->bytes;
-    if (f->type == PB_VARINT) {
-        if (into)
-            into[*n] = pb_s64(f);
-        ++*n;
-        return true;
-    }
-    while (f->type == PB_LEN && pb_packed_varint(&packed, &v, &failed)) {
-        if (into)
-            into[*n] = pb_s64(&(struct pb_field){ .value = v });
-        ++*n;
-    }
+    if (f->type == PB_VARINT)
+        return add(l, &(int64_t){ pb_s64(f) });
+    while (f->type == PB_LEN && pb_packed_varint(&f->bytes, &v, &failed))
+        add(l, &(int64_t){ zigzag_decode(v) });
     return !failed;
 }
 
-static bool add_doubles(const struct pb_field *f, double *into, size_t *n)
+static bool add_doubles(struct pb_field *f, struct list *l)
 {
     double v;
     bool failed = false;
-    struct str packed = f->bytes;
-    if (f->type == PB_I64) {
-        if (into)
-            into[*n] = pb_f64(f);
-        ++*n;
-        return true;
-    }
-    while (f->type == PB_LEN && pb_packed_f64(&packed, &v, &failed)) {
-        if (into)
-            into[*n] = v;
-        ++*n;
-    }
+    if (f->type == PB_I64)
+        return add(l, &f->value);
+    while (f->type == PB_LEN && pb_packed_f64(&f->bytes, &v, &failed))
+        add(l, &v);
     return !failed;
 }
 
-static bool add_span(const struct pb_field *f, struct histogram_span *into, size_t *n)
+static bool add_span(const struct pb_field *f, struct list *l)
 {
     struct pb_reader pb;
     struct pb_field g;
@@ -70,62 +62,42 @@ static bool add_span(const struct pb_field *f, struct histogram_span *into, size
         else if (g.number == 2 && g.type == PB_VARINT)
             s.length = (uint32_t)g.value;
     }
-    if (pb.failed)
-        return false;
-    if (into)
-        into[*n] = s;
-    ++*n;
-    return true;
+    return !pb.failed && add(l, &s);
 }
 
-/* Field numbers of the lists: negative side first, as the message has them. */
-static bool read_lists(struct str message, struct lists *l)
+static bool read_lists(struct str message, struct list l[FIELDS])
 {
     struct pb_reader pb;
     struct pb_field f;
-    memset(l->spans_count, 0, sizeof l->spans_count);
-    memset(l->deltas_count, 0, sizeof l->deltas_count);
-    memset(l->counts_count, 0, sizeof l->counts_count);
-    l->custom_count = 0;
+    bool ok = true;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        bool ok = true;
-        size_t side = f.number >= 11 ? 0 : 1; /* 0 positive, 1 negative */
-        if (f.number == 8 || f.number == 11)
-            ok = add_span(&f, l->spans[side], &l->spans_count[side]);
-        else if (f.number == 9 || f.number == 12)
-            ok = add_varints(&f, l->deltas[side], &l->deltas_count[side]);
-        else if (f.number == 10 || f.number == 13)
-            ok = add_doubles(&f, l->counts[side], &l->counts_count[side]);
-        else if (f.number == 16)
-            ok = add_doubles(&f, l->custom, &l->custom_count);
-        if (!ok)
-            return false;
+    while (ok && pb_next(&pb, &f)) {
+        if (f.number == NEGATIVE + SPANS || f.number == POSITIVE + SPANS)
+            ok = add_span(&f, &l[f.number]);
+        else if (f.number == NEGATIVE + DELTAS || f.number == POSITIVE + DELTAS)
+            ok = add_varints(&f, &l[f.number]);
+        else if (f.number == NEGATIVE + COUNTS || f.number == POSITIVE + COUNTS || f.number == BOUNDS)
+            ok = add_doubles(&f, &l[f.number]);
     }
-    return !pb.failed;
+    return ok && !pb.failed;
 }
 
-static bool damaged(struct err *err)
+static bool collect_lists(struct arena *a, struct str message, struct list l[FIELDS], struct err *err)
 {
-    return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
-}
-
-static bool collect_lists(struct arena *a, struct str message, struct lists *l, struct err *err)
-{
-    *l = (struct lists){ .custom = NULL };
     if (!read_lists(message, l))
-        return damaged(err);
-    if (l->deltas_count[0] > REMOTE_BUCKETS_MAX || l->deltas_count[1] > REMOTE_BUCKETS_MAX ||
-        l->counts_count[0] > REMOTE_BUCKETS_MAX || l->counts_count[1] > REMOTE_BUCKETS_MAX ||
-        l->spans_count[0] > REMOTE_BUCKETS_MAX || l->spans_count[1] > REMOTE_BUCKETS_MAX || l->custom_count > REMOTE_BUCKETS_MAX)
-        return err_set(err, ERR_LIMIT, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
-    for (size_t s = 0; s < 2; s++) {
-        l->spans[s] = arena_alloc_array(a, l->spans_count[s], sizeof *l->spans[s]);
-        l->deltas[s] = arena_alloc_array(a, l->deltas_count[s], sizeof *l->deltas[s]);
-        l->counts[s] = arena_alloc_array(a, l->counts_count[s], sizeof *l->counts[s]);
+        return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
+    for (size_t i = NEGATIVE; i < FIELDS; i++) {
+        if (l[i].n > REMOTE_BUCKETS_MAX)
+            return err_set(err, ERR_LIMIT, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
+        l[i] = (struct list){ .v = arena_alloc_array(a, l[i].n, ITEM_BYTES) };
     }
-    l->custom = arena_alloc_array(a, l->custom_count, sizeof *l->custom);
-    return read_lists(message, l) || damaged(err);
+    return read_lists(message, l);
+}
+
+static void take_side(const struct list l[SIDE_LISTS], struct int_side *h, struct float_side *fh)
+{
+    *h = (struct int_side){ l[SPANS].v, l[SPANS].n, l[DELTAS].v, l[DELTAS].n };
+    *fh = (struct float_side){ l[SPANS].v, l[SPANS].n, l[COUNTS].v, l[COUNTS].n };
 }
 
 static void take_number(const struct pb_field *f, struct histogram_message *m)
@@ -152,29 +124,25 @@ static void take_number(const struct pb_field *f, struct histogram_message *m)
 
 bool histogram_message_read(struct arena *a, struct str message, struct histogram_message *out, struct err *err)
 {
-    struct lists l;
+    struct list l[FIELDS] = { 0 };
     struct pb_reader pb;
     struct pb_field f;
     *out = (struct histogram_message){ .h.hint = RESET_UNKNOWN, .fh.hint = RESET_UNKNOWN };
-    if (!collect_lists(a, message, &l, err))
+    if (!collect_lists(a, message, l, err))
         return false;
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f))
         take_number(&f, out);
-    struct int_histogram *h = &out->h;
-    struct float_histogram *fh = &out->fh;
-    h->positive = (struct int_side){ l.spans[0], l.spans_count[0], l.deltas[0], l.deltas_count[0] };
-    h->negative = (struct int_side){ l.spans[1], l.spans_count[1], l.deltas[1], l.deltas_count[1] };
-    fh->positive = (struct float_side){ l.spans[0], l.spans_count[0], l.counts[0], l.counts_count[0] };
-    fh->negative = (struct float_side){ l.spans[1], l.spans_count[1], l.counts[1], l.counts_count[1] };
-    h->custom_values = fh->custom_values = l.custom;
-    h->custom_values_count = fh->custom_values_count = l.custom_count;
+    take_side(l + POSITIVE, &out->h.positive, &out->fh.positive);
+    take_side(l + NEGATIVE, &out->h.negative, &out->fh.negative);
+    out->h.custom_values = out->fh.custom_values = l[BOUNDS].v;
+    out->h.custom_values_count = out->fh.custom_values_count = l[BOUNDS].n;
     return true;
 }
 
 void histogram_message_lower(struct arena *a, struct histogram_message *m)
 {
-    struct err ignored = { 0 };
+    struct err ignored;
     int32_t schema = m->h.schema;
     if (schema <= HISTOGRAM_SCHEMA_MAX || schema > HISTOGRAM_SCHEMA_STORED_MAX)
         return;

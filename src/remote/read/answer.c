@@ -12,11 +12,9 @@
 #include "wire/pb.h"
 #include "wire/varint.h"
 
-#include <stdlib.h>
-
 struct answer_series {
     struct series base;
-    struct str message; /* a TimeSeries or a ChunkedSeries, or several of the latter, one behind the other */
+    struct str message; /* a TimeSeries or a ChunkedSeries; read_labels() has found its fields whole */
     bool chunks;
     struct answer_series *more; /* the next frame of the same series */
 };
@@ -82,7 +80,7 @@ static bool read_messages(const struct answer_series *s, int64_t mint, int64_t m
         if (t >= mint && t <= maxt)
             columns_push(out, t, v);
     }
-    return !pb.failed || damaged(err);
+    return true;
 }
 
 /* ---- chunks ---- */
@@ -101,8 +99,6 @@ static bool each_chunk(const struct answer_series *s, int64_t mint, int64_t maxt
             if (c.maxt >= mint && c.mint <= maxt && !visit(arg, &c, err))
                 return false;
         }
-        if (pb.failed)
-            return damaged(err);
     }
     return true;
 }
@@ -172,14 +168,6 @@ static const struct series_ops ops = { .read = series_read_all, .chunks = series
 
 /* ---- series ---- */
 
-static bool is_added(const struct read_ask *q, struct str name)
-{
-    for (size_t i = 0; i < q->added_count; i++)
-        if (str_eq(q->added[i], name))
-            return true;
-    return false;
-}
-
 static bool read_labels(struct arena *a, struct str message, const struct read_ask *q, struct labels *out)
 {
     struct pb_reader pb;
@@ -190,7 +178,7 @@ static bool read_labels(struct arena *a, struct str message, const struct read_a
     pb_reader_init(&pb, message);
     while (pb_next_bytes(&pb, 1, &label)) {
         pb_last_fields(label, f, ARRAY_LEN(f));
-        if (!is_added(q, f[1].bytes))
+        if (!str_among(q->added, q->added_count, f[1].bytes))
             v[n++] = (struct label){ f[1].bytes, f[2].bytes };
     }
     *out = labels_copy(a, labels_normalize(v, n)); /* they outlive the message */
@@ -216,8 +204,7 @@ static struct series_set *finish(struct arena *a, struct series **v, size_t n)
 {
     struct answer_set *set = ARENA_NEW(a, struct answer_set);
     *set = (struct answer_set){ .base = { .ops = &set_ops }, .v = v };
-    if (n)
-        qsort(v, n, sizeof *v, by_labels);
+    mem_sort(v, n, sizeof *v, by_labels);
     for (size_t i = 0; i < n;) {
         size_t same = 1;
         while (i + same < n && labels_eq(v[i]->labels, v[i + same]->labels))

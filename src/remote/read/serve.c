@@ -105,7 +105,6 @@ struct read_stream {
     struct arena arena; /* of its querier */
     struct querier *querier;
     struct series_set *set;
-    struct series *series; /* NULL: the next one is to be looked for */
     struct labels labels;
     struct arena scratch; /* of the series */
     struct chunk_list chunks;
@@ -129,7 +128,6 @@ static void end_query(struct read_stream *s)
     if (s->querier)
         querier_close(s->querier);
     s->querier = NULL;
-    s->series = NULL;
     arena_reset(&s->arena);
 }
 
@@ -144,21 +142,25 @@ void read_stream_free(struct read_stream *s)
     mem_free(s);
 }
 
-/* The chunks of the next series, in order. s->series NULL: there is none. */
+/* The chunks of the next series, in order; if there is none, on to the next query. */
 static bool next_series(struct read_stream *s, struct err *err)
 {
     const struct read_query *q = &s->request.queries[s->query];
     struct chunk_list found = { .arena = &s->scratch };
-    if (!series_set_next(s->set, &s->series, err))
+    struct series *series;
+    if (!series_set_next(s->set, &series, err))
         return false;
-    if (!s->series)
+    if (!series) {
+        end_query(s);
+        s->query++;
         return true;
+    }
     arena_reset(&s->scratch);
     chunk_list_deinit(&s->chunks);
     s->chunks = (struct chunk_list){ .arena = &s->scratch };
     s->chunk = 0;
-    s->labels = labels_with_external(&s->scratch, s->series->labels, s->from.external);
-    bool ok = series_chunks(s->series, q->start, q->end, chunk_list_add, &found, err) &&
+    s->labels = labels_with_external(&s->scratch, series->labels, s->from.external);
+    bool ok = series_chunks(series, q->start, q->end, chunk_list_add, &found, err) &&
               chunks_settle(&found, INT64_MIN, INT64_MAX, RAW_MERGE_LIMITS, &s->chunks, err);
     chunk_list_deinit(&found);
     return ok;
@@ -198,16 +200,10 @@ bool read_stream_next(struct read_stream *s, struct buf *out, bool *done, struct
     while (out->n - from < PIECE_BYTES && s->query < s->request.n) {
         if (!s->querier && !open_query(&s->request.queries[s->query], &s->from, &s->arena, &s->querier, &s->set, err))
             return false;
-        if (s->series && s->chunk < s->chunks.n) {
+        if (s->chunk < s->chunks.n)
             write_chunks(s, out);
-            continue;
-        }
-        if (!next_series(s, err))
+        else if (!next_series(s, err))
             return false;
-        if (!s->series) {
-            end_query(s);
-            s->query++;
-        }
     }
     *done = s->query == s->request.n;
     return true;

@@ -27,7 +27,7 @@ static bool find_member(struct querier *q, struct str family, enum series_type t
 {
     const char *const *endings = endings_of[type];
     const struct select_hints one = { .unsorted = true, .limit = 1 };
-    struct err ignored = { 0 };
+    struct err ignored;
     struct series *s = NULL;
     for (size_t i = 0; endings[i] && !s; i++) {
         struct matcher name = { .op = MATCH_EQ, .name = STR("__name__"),
@@ -68,7 +68,7 @@ static void keep_family(struct querier *q, struct appender *ap, struct str messa
 
 void keep_families(struct arena *a, struct str message, struct storage *st, wall_ms now)
 {
-    struct err ignored = { 0 };
+    struct err ignored;
     struct querier *q = NULL;
     struct appender *ap = NULL;
     struct pb_reader pb;
@@ -83,6 +83,6 @@ void keep_families(struct arena *a, struct str message, struct storage *st, wall
     }
     if (q)
         querier_close(q);
-    if (ap && !append_commit(ap, &ignored))
-        return;
+    if (ap)
+        (void)!append_commit(ap, &ignored);
 }

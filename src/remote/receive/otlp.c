@@ -5,6 +5,7 @@
  * OT2  The batch is not partial while the request is walked, so in_batch_problem() is false, and ends the walk. */
 #include "base/base64.h"
 #include "base/map.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "model/sample.h"
@@ -14,7 +15,6 @@
 #include "wire/pb.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 #define EXEMPLAR_RUNES  128
 #define EXEMPLARS_MAX   1024 /* of a point */
@@ -47,7 +47,6 @@ struct taking {
     struct in_batch in;
     struct str job, instance;                /* of the resource */
     struct label_set promoted, scope, all, one; /* all: of a data point; one: of one of its series */
-    bool has_scope;
     struct map64 infos; /* target_info that was written: labels and time */
     uint64_t first_ns, last_ns;
 
@@ -167,8 +166,7 @@ static bool label_name(struct taking *t, struct str name, struct str *out)
 /* Attributes, which are sorted for it, as labels. Those that become equal are put together. */
 static bool add_attributes(struct taking *t, struct label_set *s, struct label *v, size_t n, bool (*skip)(struct taking *, struct str))
 {
-    if (n)
-        qsort(v, n, sizeof *v, by_name);
+    mem_sort(v, n, sizeof *v, by_name);
     for (size_t i = 0; i < n; i++) {
         struct str name, value = v[i].value;
         if (skip(t, v[i].name))
@@ -513,8 +511,7 @@ static bool point_labels(struct taking *t, const struct point *p)
         return false;
     label_set_merge(&t->all, &t->promoted, false);
     add_common(t, &t->all);
-    if (t->has_scope)
-        label_set_merge(&t->all, &t->scope, true);
+    label_set_merge(&t->all, &t->scope, true);
     if (t->s->type_and_unit && t->metadata.type != SERIES_UNKNOWN)
         label_set_put(&t->all, STR("__type__"), series_type_text(t->metadata.type));
     if (t->s->type_and_unit && t->metadata.unit.n)
@@ -652,8 +649,7 @@ static bool take_scope_labels(struct taking *t, struct str scope, struct str sch
     pb_last_fields(scope, f, ARRAY_LEN(f));
     const struct str name = f[1].bytes, version = f[2].bytes;
     t->scope.n = 0;
-    t->has_scope = t->c->promote_scope_metadata && name.n;
-    if (!t->has_scope)
+    if (!t->c->promote_scope_metadata || name.n == 0)
         return true;
     if (!read_attributes(t, scope, 3, &v, &n))
         return false;

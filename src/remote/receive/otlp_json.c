@@ -1,12 +1,10 @@
 /* OTLP's JSON form is its protobuf messages field by field, so it becomes those bytes, by this table. Members that are not in it are
- * passed over. */
+ * passed over. The reader keeps the first error and reads nothing behind it, so nobody passes one on. */
 #include "base/base64.h"
+#include "base/num.h"
 #include "json/reader.h"
 #include "remote/receive.h"
 #include "wire/pb.h"
-#include "wire/varint.h"
-
-#include "base/num.h"
 
 enum form { TEXT, HEX, BASE64, VARINT, SIGNED, FIXED, DOUBLE, MESSAGE };
 struct member {
@@ -65,98 +63,76 @@ MESSAGE_OF(resource_metrics, SUB("resource", 1, resource), SUB("scopeMetrics", 2
 MESSAGE_OF(request, SUB("resourceMetrics", 1, resource_metrics));
 
 /* A number as OTLP writes it: 64-bit ones are strings, enums may be names. */
-static bool read_integer(struct json_reader *r, uint64_t *v)
+static uint64_t read_integer(struct json_reader *r)
 {
     static const struct str names[] = { STR_INIT("AGGREGATION_TEMPORALITY_UNSPECIFIED"), STR_INIT("AGGREGATION_TEMPORALITY_DELTA"),
                                         STR_INIT("AGGREGATION_TEMPORALITY_CUMULATIVE") };
-    struct str text;
+    struct str text = STR_EMPTY;
     int64_t negative;
     bool truth;
     enum jr_type type = jr_peek(r);
-    if (type == JR_BOOL && jr_bool(r, &truth)) {
-        *v = truth;
-        return true;
-    }
-    if (type == JR_STRING ? !jr_str(r, &text) : !jr_number(r, &text))
-        return false;
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (str_eq(names[i], text)) {
-            *v = i;
-            return true;
-        }
-    if (num_parse_i64(text, 10, &negative)) {
-        *v = (uint64_t)negative;
-        return true;
-    }
-    return num_parse_u64(text, 10, v) || jr_fail(r, "invalid number");
+    if (type == JR_BOOL)
+        return jr_bool(r, &truth) && truth;
+    (type == JR_STRING ? jr_str : jr_number)(r, &text);
+    uint64_t v = str_index(names, ARRAY_LEN(names), text);
+    if (num_parse_i64(text, 10, &negative))
+        return (uint64_t)negative;
+    if (v == ARRAY_LEN(names) && !num_parse_u64(text, 10, &v))
+        jr_fail(r, "invalid number");
+    return v;
 }
 
-static bool read_double(struct json_reader *r, double *v)
+static double read_double(struct json_reader *r)
 {
     struct str text;
-    bool out_of_range;
+    double v = 0;
     if (jr_peek(r) != JR_STRING)
-        return jr_f64(r, v);
-    return jr_str(r, &text) && (num_parse_f64(text, v, &out_of_range) || jr_fail(r, "invalid number"));
+        jr_f64(r, &v);
+    else if (jr_str(r, &text) && !num_parse_f64(text, &v, NULL))
+        jr_fail(r, "invalid number");
+    return v;
 }
 
-static bool write_text(struct json_reader *r, const struct member *m, struct buf *out)
+static void write_text(struct json_reader *r, const struct member *m, struct buf *out)
 {
     struct str text;
     struct buf b = { 0 };
     if (!jr_str(r, &text))
-        return false;
-    bool ok = m->form == TEXT || (m->form == HEX ? hex_decode(text, &b) : base64_decode(text, BASE64_STD, &b));
+        return;
+    if (m->form != TEXT && !(m->form == HEX ? hex_decode(text, &b) : base64_decode(text, BASE64_STD, &b)))
+        jr_fail(r, "invalid encoding");
     pb_write_str(out, m->number, m->form == TEXT ? text : buf_view(&b));
     buf_deinit(&b);
-    return ok || jr_fail(r, "invalid encoding");
 }
 
-static bool write_message(struct json_reader *r, const struct message *m, struct buf *out);
+static void write_message(struct json_reader *r, const struct message *m, struct buf *out);
 
-static bool write_one(struct json_reader *r, const struct member *m, struct buf *out)
+static void write_one(struct json_reader *r, const struct member *m, struct buf *out)
 {
-    uint64_t v = 0;
-    double d = 0;
+    size_t at;
     switch (m->form) {
     case TEXT:
     case HEX:
-    case BASE64: return write_text(r, m, out);
-    case VARINT:
-    case SIGNED:
-    case FIXED:
-        if (!read_integer(r, &v))
-            return false;
-        if (m->form == FIXED)
-            pb_write_fixed64(out, m->number, v);
-        else
-            pb_write_u64(out, m->number, m->form == SIGNED ? zigzag_encode((int64_t)v) : v);
-        return true;
-    case DOUBLE:
-        if (!read_double(r, &d))
-            return false;
-        pb_write_f64(out, m->number, d);
-        return true;
-    case MESSAGE: break;
+    case BASE64: write_text(r, m, out); break;
+    case VARINT: pb_write_u64(out, m->number, read_integer(r)); break;
+    case SIGNED: pb_write_s64(out, m->number, (int64_t)read_integer(r)); break;
+    case FIXED: pb_write_fixed64(out, m->number, read_integer(r)); break;
+    case DOUBLE: pb_write_f64(out, m->number, read_double(r)); break;
+    case MESSAGE:
+        at = pb_begin(out, m->number);
+        write_message(r, m->message, out);
+        pb_end(out, at);
     }
-    size_t at = pb_begin(out, m->number);
-    bool ok = write_message(r, m->message, out);
-    pb_end(out, at);
-    return ok;
 }
 
-static bool write_member(struct json_reader *r, const struct member *m, struct buf *out)
+static void write_member(struct json_reader *r, const struct member *m, struct buf *out)
 {
-    enum jr_type type = jr_peek(r);
-    if (type == JR_NULL)
-        return jr_skip(r);
-    if (type != JR_ARRAY)
-        return write_one(r, m, out);
-    jr_array(r);
-    while (jr_element(r))
-        if (!write_one(r, m, out))
-            return false;
-    return !r->failed;
+    if (jr_peek(r) == JR_ARRAY) {
+        for (jr_array(r); jr_element(r);)
+            write_one(r, m, out);
+    } else if (!jr_take_null(r)) {
+        write_one(r, m, out);
+    }
 }
 
 /* "timeUnixNano" may be written as in the .proto file, too: "time_unix_nano". */
@@ -175,7 +151,7 @@ static bool is_named(struct str name, struct str key)
     return k == key.n;
 }
 
-static bool write_message(struct json_reader *r, const struct message *m, struct buf *out)
+static void write_message(struct json_reader *r, const struct message *m, struct buf *out)
 {
     struct str key;
     jr_object(r);
@@ -183,16 +159,17 @@ static bool write_message(struct json_reader *r, const struct message *m, struct
         size_t i = 0;
         while (i < m->n && !is_named(m->v[i].name, key))
             i++;
-        if (i == m->n ? !jr_skip(r) : !write_member(r, &m->v[i], out))
-            return false;
+        if (i < m->n)
+            write_member(r, &m->v[i], out);
+        else
+            jr_skip(r);
     }
-    return !r->failed;
 }
 
 bool otlp_from_json(struct arena *a, struct str json, struct buf *out, struct err *err)
 {
     struct json_reader r;
     json_reader_init(&r, json, a);
-    (void)write_message(&r, &request, out);
+    write_message(&r, &request, out);
     return jr_finish(&r, err);
 }

@@ -32,10 +32,7 @@ static bool is_metric_char(char c)
 
 static bool only_underscores(struct str s)
 {
-    for (size_t i = 0; i < s.n; i++)
-        if (s.p[i] != '_')
-            return false;
-    return true;
+    return str_trim_set(s, STR("_")).n == 0;
 }
 
 /* ---- units ---- */
@@ -64,13 +61,23 @@ static void take_apart(struct str unit, struct str *whole, struct buf *per)
 /* Letters, digits and colons, with one underscore for whatever stands between them; none in front. */
 static void clean(struct buf *out, struct str s)
 {
-    size_t from = out->n;
     for (size_t i = 0; i < s.n; i++) {
         if (is_metric_char(s.p[i]))
             buf_byte(out, s.p[i]);
-        else if (out->n > from && out->p[out->n - 1] != '_')
+        else if (out->n && out->p[out->n - 1] != '_')
             buf_byte(out, '_');
     }
+}
+
+/* Both parts, cleaned, into buffers that are empty. */
+static void take_apart_clean(struct str unit, struct buf *whole, struct buf *per)
+{
+    struct buf as_given = { 0 };
+    struct str first;
+    take_apart(unit, &first, &as_given);
+    clean(whole, first);
+    clean(per, buf_view(&as_given));
+    buf_deinit(&as_given);
 }
 
 static struct str without_end(struct str s)
@@ -80,17 +87,13 @@ static struct str without_end(struct str s)
 
 void otlp_unit_name(struct buf *out, struct str unit)
 {
-    struct buf per = { 0 }, whole = { 0 }, clean_per = { 0 };
-    struct str first;
-    take_apart(unit, &first, &per);
-    clean(&whole, first);
-    clean(&clean_per, buf_view(&per));
-    buf_str(&whole, whole.n && clean_per.n ? STR("_") : STR_EMPTY);
-    buf_str(&whole, buf_view(&clean_per));
+    struct buf whole = { 0 }, per = { 0 };
+    take_apart_clean(unit, &whole, &per);
+    buf_str(&whole, whole.n && per.n ? STR("_") : STR_EMPTY);
+    buf_str(&whole, buf_view(&per));
     buf_str(out, without_end(buf_view(&whole)));
-    buf_deinit(&per);
     buf_deinit(&whole);
-    buf_deinit(&clean_per);
+    buf_deinit(&per);
 }
 
 /* ---- metrics, escaped ---- */
@@ -115,14 +118,6 @@ static void split(struct str name, struct words *w)
     }
 }
 
-static bool has_word(const struct words *w, struct str word)
-{
-    for (size_t i = 0; i < w->n; i++)
-        if (str_eq(w->v[i], word))
-            return true;
-    return false;
-}
-
 static void move_to_end(struct words *w, struct str word)
 {
     size_t kept = 0;
@@ -135,10 +130,10 @@ static void move_to_end(struct words *w, struct str word)
 
 static void add_units(struct words *w, struct str whole, struct str per)
 {
-    if (has_word(w, whole))
+    if (str_among(w->v, w->n, whole))
         whole = STR_EMPTY;
     per = str_eq(per, STR("per_")) ? STR_EMPTY : without_end(per);
-    if (has_word(w, per))
+    if (str_among(w->v, w->n, per))
         per = STR_EMPTY;
     if (per.n)
         whole = without_end(whole);
@@ -151,24 +146,20 @@ static void add_units(struct words *w, struct str whole, struct str per)
 static void escape_with_suffixes(struct buf *out, struct str name, struct str unit, enum otlp_kind kind)
 {
     struct words w;
-    struct buf per = { 0 }, clean_whole = { 0 }, clean_per = { 0 };
-    struct str whole;
+    struct buf whole = { 0 }, per = { 0 };
     split(name, &w);
-    take_apart(unit, &whole, &per);
-    clean(&clean_whole, whole);
-    clean(&clean_per, buf_view(&per));
-    add_units(&w, buf_view(&clean_whole), buf_view(&clean_per));
+    take_apart_clean(unit, &whole, &per);
+    add_units(&w, buf_view(&whole), buf_view(&per));
     if (kind == OTLP_COUNTER)
         move_to_end(&w, STR("total"));
     if (kind == OTLP_GAUGE && str_eq(unit, STR("1")))
         move_to_end(&w, STR("ratio"));
     for (size_t i = 0; i < w.n; i++) {
-        buf_str(out, i ? STR("_") : w.v[i].n && ascii_is_digit(w.v[i].p[0]) ? STR("_") : STR_EMPTY);
+        buf_str(out, i || ascii_is_digit(w.v[i].p[0]) ? STR("_") : STR_EMPTY);
         buf_str(out, w.v[i]);
     }
+    buf_deinit(&whole);
     buf_deinit(&per);
-    buf_deinit(&clean_whole);
-    buf_deinit(&clean_per);
 }
 
 /* Underscores stay; what else does not fit is one of them, and goes at both ends. */
@@ -247,7 +238,7 @@ static void escape_label(struct buf *out, struct str name, bool keep_underscores
     while (name.n) {
         size_t size;
         utf8_decode(name, &size);
-        bool fits = size == 1 && ascii_is_alnum(name.p[0]);
+        bool fits = ascii_is_alnum(name.p[0]);
         if (fits)
             buf_byte(out, name.p[0]);
         else if (keep_underscores || !after)

@@ -6,7 +6,6 @@
 #include "wire/pb.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 #define DEPTH_MAX 16
 
@@ -52,8 +51,7 @@ static void write_map(struct json_writer *w, struct str list, int depth)
         MEM_RESERVE(v, capacity, n + 1);
         v[n++] = (struct entry){ f[1].bytes, f[2].bytes };
     }
-    if (n)
-        qsort(v, n, sizeof *v, by_key);
+    mem_sort(v, n, sizeof *v, by_key);
     jw_object(w);
     for (size_t i = 0; i < n; i++) {
         if (i + 1 < n && str_eq(v[i].key, v[i + 1].key))

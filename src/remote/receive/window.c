@@ -16,7 +16,7 @@ void kept_request_free(struct kept_request *k)
     mem_free(k);
 }
 
-static struct kept_request *cut_first(struct refused_window *w)
+static void drop_first(struct refused_window *w)
 {
     struct kept_request *k = w->first;
     w->first = k->next;
@@ -24,8 +24,7 @@ static struct kept_request *cut_first(struct refused_window *w)
     w->bytes -= sizeof *k + k->packed.n;
     if (map64_get(&w->newest, k->sender) == k)
         map64_remove(&w->newest, k->sender);
-    k->next = NULL;
-    return k;
+    kept_request_free(k);
 }
 
 static void push(struct refused_window *w, struct kept_request *k)
@@ -39,13 +38,13 @@ static void push(struct refused_window *w, struct kept_request *k)
 static void drop_old(struct refused_window *w, wall_ms now)
 {
     while (w->first && (now - w->first->at > w->keep_ms || w->bytes > WINDOW_BYTES_MAX))
-        kept_request_free(cut_first(w));
+        drop_first(w);
 }
 
 void refused_window_deinit(struct refused_window *w)
 {
     while (w->first)
-        kept_request_free(cut_first(w));
+        drop_first(w);
     map64_deinit(&w->newest);
     lock_deinit(&w->lock);
 }

@@ -94,6 +94,15 @@ static bool add_label(struct request *q, size_t *n, struct str name, struct str 
     return true;
 }
 
+static size_t without_label(struct label *v, size_t n, struct str name)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++)
+        if (!str_eq(v[i].name, name))
+            v[kept++] = v[i];
+    return kept;
+}
+
 static bool read_label_v1(struct str message, struct label *l)
 {
     struct pb_reader pb;
@@ -112,13 +121,10 @@ static bool read_label_v1(struct str message, struct label *l)
 static bool read_labels_v1(struct request *q, struct str fields, size_t *n)
 {
     struct pb_reader pb;
-    struct pb_field f;
     struct label l;
     pb_reader_init(&pb, fields);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 1 || f.type != PB_LEN)
-            continue;
-        if (!read_label_v1(f.bytes, &l))
+    for (struct str message; pb_next_bytes(&pb, 1, &message);) {
+        if (!read_label_v1(message, &l))
             return damaged(q);
         if (!add_label(q, n, l.name, l.value))
             return false;
@@ -146,13 +152,19 @@ static struct str gather(const struct request *q, struct arena *a, struct str me
     return arena_str_take(a, &b);
 }
 
+/* A reference that is cut ends the list. */
+static bool next_ref(struct str *packed, uint64_t *ref)
+{
+    bool ignored;
+    return pb_packed_varint(packed, ref, &ignored);
+}
+
 /* References as Go prints them: [1 2 3]. */
 static void write_refs(struct buf *b, struct str packed)
 {
     uint64_t ref;
-    bool failed = false;
     buf_byte(b, '[');
-    while (b->n < 200 && pb_packed_varint(&packed, &ref, &failed))
+    while (b->n < 200 && next_ref(&packed, &ref))
         buf_printf(b, "%s%" PRIu64, b->p[b->n - 1] == '[' ? "" : " ", ref);
     buf_c(b, packed.n ? " ...]" : "]");
 }
@@ -162,15 +174,14 @@ static bool refs_are_bad(const struct request *q, struct str packed, struct buf 
 {
     uint64_t ref, name = 0;
     size_t n = 0;
-    bool failed = false;
     struct str rest = packed;
-    while (pb_packed_varint(&rest, &ref, &failed))
+    while (next_ref(&rest, &ref))
         n++;
     if (n % 2) {
         buf_printf(why, "invalid labelRefs length %zu", n);
         return true;
     }
-    for (size_t i = 0; pb_packed_varint(&packed, &ref, &failed); i++) {
+    for (size_t i = 0; next_ref(&packed, &ref); i++) {
         if (i % 2 && (name >= q->symbols_count || ref >= q->symbols_count)) {
             buf_printf(why, "labelRefs %" PRIu64 " (name) = %" PRIu64 " (value) outside of symbols table (size %zu)", name, ref,
                        q->symbols_count);
@@ -184,8 +195,7 @@ static bool refs_are_bad(const struct request *q, struct str packed, struct buf 
 static bool read_labels_v2(struct request *q, struct str packed, size_t *n)
 {
     uint64_t name, value;
-    bool failed = false;
-    while (pb_packed_varint(&packed, &name, &failed) && pb_packed_varint(&packed, &value, &failed))
+    while (next_ref(&packed, &name) && next_ref(&packed, &value))
         if (!add_label(q, n, q->symbols[name], q->symbols[value]))
             return false;
     return true;
@@ -222,17 +232,14 @@ static struct series_metadata metadata_of(const struct request *q, const struct 
 static void add_type_and_unit(struct request *q, const struct in_series *s, size_t *n)
 {
     struct series_metadata m = metadata_of(q, s);
-    size_t kept = 0;
     if (!q->r->o.type_and_unit || (m.type == SERIES_UNKNOWN && m.unit.n == 0) || *n + 2 > REMOTE_LABELS_MAX)
         return;
-    for (size_t i = 0; i < *n; i++)
-        if (!str_eq(q->labels[i].name, STR("__type__")) && !str_eq(q->labels[i].name, STR("__unit__")))
-            q->labels[kept++] = q->labels[i];
+    *n = without_label(q->labels, *n, STR("__type__"));
+    *n = without_label(q->labels, *n, STR("__unit__"));
     if (m.type != SERIES_UNKNOWN)
-        q->labels[kept++] = (struct label){ STR("__type__"), series_type_text(m.type) };
+        q->labels[(*n)++] = (struct label){ STR("__type__"), series_type_text(m.type) };
     if (m.unit.n)
-        q->labels[kept++] = (struct label){ STR("__unit__"), m.unit };
-    *n = kept;
+        q->labels[(*n)++] = (struct label){ STR("__unit__"), m.unit };
 }
 
 /* ---- what a series is ---- */
@@ -257,15 +264,6 @@ static void sort(struct label *v, size_t n)
         i++;
     if (i < n)
         qsort(v, n, sizeof *v, by_name);
-}
-
-static size_t without_label(struct label *v, size_t n, struct str name)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < n; i++)
-        if (!str_eq(v[i].name, name))
-            v[kept++] = v[i];
-    return kept;
 }
 
 /* Its labels in q->labels. False: it has none that are right, which is said or counted. */
@@ -384,7 +382,6 @@ static bool exemplar_labels(struct taking *t, struct str message, struct label *
     struct pb_reader pb;
     struct pb_field f;
     uint64_t name, value;
-    bool failed = false;
     pb_reader_init(&pb, message);
     while (pb_next(&pb, &f))
         if (q->version == WRITE_V1 && f.number == 1 && f.type == PB_LEN && (*n == REMOTE_LABELS_MAX / 8 || !read_label_v1(f.bytes, &v[(*n)++])))
@@ -395,7 +392,7 @@ static bool exemplar_labels(struct taking *t, struct str message, struct label *
     struct str refs = gather(q, &q->in.scratch, message);
     if (refs_are_bad(q, refs, why))
         return false;
-    while (*n < REMOTE_LABELS_MAX / 8 && pb_packed_varint(&refs, &name, &failed) && pb_packed_varint(&refs, &value, &failed))
+    while (*n < REMOTE_LABELS_MAX / 8 && next_ref(&refs, &name) && next_ref(&refs, &value))
         v[(*n)++] = (struct label){ q->symbols[name], q->symbols[value] };
     return true;
 }
@@ -690,12 +687,11 @@ static struct str label_of(const struct request *q, const struct in_series *s, s
     struct str label;
     struct label l;
     uint64_t key, value;
-    bool failed = false;
     pb_reader_init(&pb, s->labels);
     while (q->version == WRITE_V1 && pb_next_bytes(&pb, 1, &label))
         if (read_label_v1(label, &l) && str_eq(l.name, name))
             return l.value;
-    while (q->version == WRITE_V2 && pb_packed_varint(&packed, &key, &failed) && pb_packed_varint(&packed, &value, &failed))
+    while (q->version == WRITE_V2 && next_ref(&packed, &key) && next_ref(&packed, &value))
         if (key < q->symbols_count && value < q->symbols_count && str_eq(q->symbols[key], name))
             return q->symbols[value];
     return STR_EMPTY;
@@ -758,18 +754,16 @@ static bool is_elected(struct request *q, struct str message, struct write_answe
 static void read_symbols(struct request *q, struct str message)
 {
     struct pb_reader pb;
-    struct pb_field f;
     size_t n = pb_count(message, 4);
     if (!in_batch_spend(&q->in, n * COST_ITEM))
         return;
     q->symbols = arena_alloc_array(q->arena, n, sizeof *q->symbols);
     q->hashes = arena_alloc_array(q->arena, n, sizeof *q->hashes);
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (f.number == 4 && f.type == PB_LEN) {
-            q->symbols[q->symbols_count] = f.bytes;
-            q->hashes[q->symbols_count++] = str_hash(f.bytes, q->r->o.seed);
-        }
+    for (struct str text; pb_next_bytes(&pb, 4, &text); q->symbols_count++) {
+        q->symbols[q->symbols_count] = text;
+        q->hashes[q->symbols_count] = str_hash(text, q->r->o.seed);
+    }
 }
 
 static void prepare(struct request *q, struct str message)

@@ -65,8 +65,7 @@ void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, c
 
 void out_exemplar_write(struct buf *b, const struct exemplar *e)
 {
-    for (size_t i = 0; i < e->labels.n; i++)
-        out_label_write(b, e->labels.v[i].name, e->labels.v[i].value);
+    labels_write_pb(b, 1, e->labels);
     pb_write_f64(b, 2, e->value);
     pb_write_i64(b, 3, e->t);
 }

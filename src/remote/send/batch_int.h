@@ -96,7 +96,6 @@ struct message_writer { /* zero-initialised, but for texts; used again and again
     /* Of version 2.0: its table of symbols. */
     struct buf series;
     struct map symbols;     /* text -> number + 1 */
-    uint32_t symbols_count;
     uint32_t stamp;         /* counts messages */
     struct written_label {  /* what the message with this stamp has of a label */
         uint32_t stamp;

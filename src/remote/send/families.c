@@ -71,16 +71,16 @@ static const struct family *find(const struct family_table *t, struct str metric
     return f;
 }
 
-void family_table_describe(struct family_table *t, struct symtab *texts, struct out_series *s)
+void family_table_describe(struct family_table *t, struct out_series *s)
 {
     if (s->looked_up == OUT_TOLD || (s->looked_up == t->generation && t->generation))
         return;
-    const struct family *f = find(t, out_series_name(texts, s));
+    const struct family *f = find(t, out_series_name(t->texts, s));
     s->looked_up = t->generation & OUT_TOLD;
     t->missed |= !f;
     if (!f)
         return;
-    symtab_retain(texts, f->metadata);
-    symtab_release(texts, s->metadata);
+    symtab_retain(t->texts, f->metadata);
+    symtab_release(t->texts, s->metadata);
     s->metadata = f->metadata;
 }

@@ -29,6 +29,6 @@ void family_table_add(struct family_table *t, struct str name, enum series_type 
 void family_table_end(struct family_table *t);
 
 /* Fills in the series' metadata, unless the log told them. */
-void family_table_describe(struct family_table *t, struct symtab *texts, struct out_series *s);
+void family_table_describe(struct family_table *t, struct out_series *s);
 
 #endif

@@ -365,7 +365,7 @@ void message_write_v1(struct message_writer *w, const struct message_request *q,
 {
     const struct out_batch *b = q->batch;
     struct time_field time = { 0 };
-    struct err ignored = { 0 };
+    struct err ignored;
     begin(w, q, r);
     buf_reset(out);
     buf_fill(out, 0, LENGTH_BYTES);
@@ -392,9 +392,9 @@ static uint32_t symbol(struct message_writer *w, struct str text)
     void *known = map_get(&w->symbols, text);
     if (known)
         return (uint32_t)(uintptr_t)known - 1;
-    map_put(&w->symbols, text, (void *)(uintptr_t)(w->symbols_count + 1));
+    map_put(&w->symbols, text, (void *)(uintptr_t)(w->symbols.count + 1));
     pb_write_str(&w->plain, 4, text);
-    return w->symbols_count++;
+    return (uint32_t)w->symbols.count - 1;
 }
 
 static const struct written_label *symbols_of(struct message_writer *w, sym label)
@@ -461,7 +461,7 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
         }
     }
     if (q->families)
-        family_table_describe(q->families, w->texts, s);
+        family_table_describe(q->families, s);
     if (s->metadata)
         write_metadata_v2(w, s->metadata);
     pb_end(b, at);
@@ -473,7 +473,6 @@ void message_write_v2(struct message_writer *w, const struct message_request *q,
     begin(w, q, r);
     buf_reset(&w->series);
     map_reset(&w->symbols);
-    w->symbols_count = 0;
     (void)symbol(w, STR_EMPTY); /* number 0, as the format has it */
     for (size_t i = 0; i < q->batch->n; i++)
         if (!q->batch->v[i].follows)

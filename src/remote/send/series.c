@@ -11,26 +11,16 @@
 
 void out_label_write(struct buf *b, struct str name, struct str value)
 {
-    size_t n = 2 + uvarint_size(name.n) + name.n + uvarint_size(value.n) + value.n;
-    buf_byte(b, 1 << 3 | 2);
-    uvarint_write(b, n);
-    buf_byte(b, 1 << 3 | 2);
-    uvarint_write(b, name.n);
-    buf_str(b, name);
-    buf_byte(b, 2 << 3 | 2);
-    uvarint_write(b, value.n);
-    buf_str(b, value);
+    labels_write_pb(b, 1, (struct labels){ &(struct label){ name, value }, 1 });
 }
 
 /* One text with its tag off the front. */
 static struct str take_text(struct str *rest)
 {
-    uint64_t n = 0;
+    struct str text;
     *rest = str_from(*rest, 1);
-    bool ok = uvarint_take(rest, &n);
-    ASSERT(ok && n <= rest->n);
-    struct str text = str_sub(*rest, 0, (size_t)n);
-    *rest = str_from(*rest, (size_t)n);
+    bool ok = uvarint_take_str(rest, &text);
+    ASSERT(ok);
     return text;
 }
 
@@ -77,17 +67,17 @@ struct series_metadata out_metadata_of(const struct symtab *texts, sym metadata)
 
 /* ---- one series ---- */
 
-struct out_series *out_series_new(struct series_table *t, struct labels ls)
+/* NULL: relabeling drops it. */
+static struct out_series *out_series_new(struct series_table *t, struct labels ls)
 {
     struct labels told;
     struct buf label = { 0 };
-    uint64_t hash = labels_fingerprint(ls);
     arena_reset(&t->scratch);
     if (!relabel_apply(t->rules, t->rules_count, labels_with_external(&t->scratch, ls, t->external), &t->scratch, &told) ||
         told.n == 0 || told.n > UINT16_MAX)
         return NULL;
     struct out_series *s = mem_alloc(sizeof *s + told.n * sizeof *s->labels);
-    s->hash = hash;
+    s->hash = labels_fingerprint(ls);
     s->labels_count = (uint16_t)told.n;
     for (size_t i = 0; i < told.n; i++) {
         buf_reset(&label);
@@ -99,7 +89,7 @@ struct out_series *out_series_new(struct series_table *t, struct labels ls)
     return s;
 }
 
-void out_series_free(struct symtab *texts, struct out_series *s)
+static void out_series_free(struct symtab *texts, struct out_series *s)
 {
     for (size_t i = 0; i < s->labels_count; i++)
         symtab_release(texts, s->labels[i]);

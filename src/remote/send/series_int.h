@@ -65,10 +65,7 @@ void series_table_describe(struct series_table *t, const struct tail_metadata *m
 /* The log was cut: what was not told again since segment `before` goes. See out_batch_hold(). */
 void series_table_collect(struct series_table *t, uint64_t before);
 
-/* A series beside the table, of labels from the store; NULL: relabeling drops it. */
-struct out_series *out_series_new(struct series_table *t, struct labels ls);
-void out_series_free(struct symtab *texts, struct out_series *s);
-/* Its metric's name; empty: it has none. */
+/* The name of its metric; empty: it has none. */
 struct str out_series_name(const struct symtab *texts, const struct out_series *s);
 
 /* Type, help and unit as one text, with a reference; 0 stands for none of them. */

@@ -194,11 +194,11 @@ static void fall_back(struct shard *s, const struct post_result *r)
 
 static void count_failures(struct shard *s, const struct post_result *r)
 {
-    static const uint8_t place[OUT_KINDS] = { [OUT_FLOAT] = 0, [OUT_HISTOGRAM] = 1, [OUT_EXEMPLAR] = 2 };
+    _Static_assert(OUT_FLOAT == 0 && OUT_HISTOGRAM == 1 && OUT_EXEMPLAR == 2, "the order of post_result.written");
     struct far_end *f = s->to;
     uint64_t failed = 0;
     for (size_t i = 0; i < OUT_KINDS; i++) {
-        uint64_t sent = s->message.sent.of[i], taken = r->counted ? r->written[place[i]] : r->end == POST_TAKEN ? sent : 0;
+        uint64_t sent = s->message.sent.of[i], taken = r->counted ? r->written[i] : r->end == POST_TAKEN ? sent : 0;
         if (taken < sent) {
             counter_add(f->stats.counters[FAR_FAILED + i], sent - taken);
             failed += sent - taken;

@@ -102,11 +102,11 @@ static void a_series_is_described_by_its_family(void **state)
     series_table_put(&t, &told, 1);
     struct out_series *s = series_table_get(&t, 1, &dropped);
     family_table_end(&families);
-    family_table_describe(&families, texts, s);
+    family_table_describe(&families, s);
     assert_true(families.missed);
     family_table_add(&families, STR("requests"), SERIES_COUNTER, STR("How many."), STR_EMPTY);
     family_table_end(&families);
-    family_table_describe(&families, texts, s);
+    family_table_describe(&families, s);
     assert_int_equal(out_metadata_of(texts, s->metadata).type, SERIES_COUNTER);
     assert_true(str_eq(out_metadata_of(texts, s->metadata).help, STR("How many.")));
     family_table_deinit(&families);
