@@ -9,8 +9,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
-
-#include <stdlib.h>
+#include "storage/merge.h"
 
 struct memory_series {
     size_t number;
@@ -107,10 +106,9 @@ static void sort_series(struct memory_storage *st)
     if (st->sorted)
         return;
     st->sorted = mem_alloc_array(st->n, sizeof(struct memory_series *));
-    if (st->n) {
-        memcpy(st->sorted, st->series, st->n * sizeof(struct memory_series *));
-        qsort(st->sorted, st->n, sizeof(struct memory_series *), series_order);
-    }
+    for (size_t i = 0; i < st->n; i++)
+        st->sorted[i] = st->series[i];
+    mem_sort(st->sorted, st->n, sizeof(struct memory_series *), series_order);
 }
 
 /* ---- writing ---- */
@@ -295,28 +293,14 @@ struct memory_querier {
     struct memory_storage *st;
 };
 
-/* The first of n ascending times that is not before t; n if there is none. */
-static size_t first_from(const int64_t *times, size_t n, int64_t t)
-{
-    size_t low = 0;
-    while (low < n) {
-        size_t middle = low + (n - low) / 2;
-        if (times[middle] < t)
-            low = middle + 1;
-        else
-            n = middle;
-    }
-    return low;
-}
-
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     (void)err;
     const struct view_series *v = container_of(base, struct view_series, base);
     const struct columns *c = &v->s->samples;
-    for (size_t i = first_from(c->t, c->n, mint); i < c->n && c->t[i] <= maxt; i++)
+    for (size_t i = times_find_from(c->t, 0, c->n, mint); i < c->n && c->t[i] <= maxt; i++)
         columns_push(out, c->t[i], c->v[i]);
-    for (size_t i = first_from(c->ht, c->hn, mint); i < c->hn && c->ht[i] <= maxt; i++) {
+    for (size_t i = times_find_from(c->ht, 0, c->hn, mint); i < c->hn && c->ht[i] <= maxt; i++) {
         struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
         float_histogram_copy(columns_arena(out), c->h[i], h);
         columns_push_histogram(out, c->ht[i], h);
@@ -345,7 +329,7 @@ static const struct series_set_ops set_ops = { .next = set_next };
 static bool has_sample(const struct memory_series *s, int64_t mint, int64_t maxt)
 {
     const struct columns *c = &s->samples;
-    size_t i = first_from(c->t, c->n, mint), k = first_from(c->ht, c->hn, mint);
+    size_t i = times_find_from(c->t, 0, c->n, mint), k = times_find_from(c->ht, 0, c->hn, mint);
     return (i < c->n && c->t[i] <= maxt) || (k < c->hn && c->ht[k] <= maxt);
 }
 
@@ -357,7 +341,7 @@ static bool memory_select(struct querier *q, const struct matchers *ms, const st
     sort_series(st);
     struct memory_set *set = ARENA_NEW(q->arena, struct memory_set);
     set->base.ops = &set_ops;
-    set->v = arena_alloc_array(q->arena, st->n + 1, sizeof *set->v);
+    set->v = arena_alloc_array(q->arena, st->n, sizeof *set->v);
     for (size_t i = 0; i < st->n; i++) {
         const struct memory_series *s = st->sorted[i];
         if (hints && hints->limit && set->n == hints->limit)
@@ -409,14 +393,14 @@ static bool memory_exemplars(struct querier *q, const struct matchers *sets, siz
     (void)err;
     struct memory_storage *st = container_of(q, struct memory_querier, base)->st;
     sort_series(st);
-    *out = arena_alloc_array(q->arena, st->n + 1, sizeof **out);
+    *out = arena_alloc_array(q->arena, st->n, sizeof **out);
     *n = 0;
     for (size_t i = 0; i < st->n; i++) {
         const struct memory_series *s = st->sorted[i];
         bool wanted = false;
         for (size_t k = 0; !wanted && k < sets_count; k++)
             wanted = matchers_match(&sets[k], s->labels);
-        if (!wanted || s->exemplars_count == 0)
+        if (!wanted)
             continue;
         struct exemplar *v = arena_alloc_array(q->arena, s->exemplars_count, sizeof *v);
         size_t kept = 0;

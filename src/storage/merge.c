@@ -77,8 +77,7 @@ static void interleave(struct columns *c, struct cursor *a, struct cursor *b, co
     }
 }
 
-/* The first of the ascending times [low, high) that is not before t; high: all are. */
-static size_t find_from(const int64_t *times, size_t low, size_t high, int64_t t)
+size_t times_find_from(const int64_t *times, size_t low, size_t high, int64_t t)
 {
     while (low < high) {
         size_t mid = low + (high - low) / 2;
@@ -110,13 +109,13 @@ void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size
             forget_hint(c->h[hn1]);
         return;
     }
-    size_t from = find_from(c->t, n0, n1, first), h_from = find_from(c->ht, hn0, hn1, first);
+    size_t from = times_find_from(c->t, n0, n1, first), h_from = times_find_from(c->ht, hn0, hn1, first);
     bool stay = from > n0 || h_from > hn0;
     n0 = from;
     hn0 = h_from;
     struct columns old = { 0 }; /* the rest of both runs aside, then back in order */
     size_t n = c->n - n0, hn = c->hn - hn0;
-    columns_reserve(&old, n + 1);
+    columns_reserve(&old, n);
     if (n) {
         memcpy(old.t, c->t + n0, n * sizeof *old.t);
         memcpy(old.v, c->v + n0, n * sizeof *old.v);
@@ -145,7 +144,7 @@ struct merged_series {
 
 static bool is_near(const int64_t *times, size_t low, size_t high, int64_t t, int64_t apart_ms)
 {
-    size_t i = find_from(times, low, high, t - apart_ms + 1);
+    size_t i = times_find_from(times, low, high, t - apart_ms + 1);
     return i < high && times[i] < t + apart_ms;
 }
 
@@ -358,8 +357,8 @@ static struct merged_set *merged_set_new(struct arena *a, size_t n)
 {
     struct merged_set *m = ARENA_NEW(a, struct merged_set);
     *m = (struct merged_set){ .base = { .ops = &merged_set_ops }, .arena = a };
-    m->heads = arena_alloc_array(a, n + 1, sizeof *m->heads);
-    m->equal = arena_alloc_array(a, n + 1, sizeof *m->equal);
+    m->heads = arena_alloc_array(a, n, sizeof *m->heads);
+    m->equal = arena_alloc_array(a, n, sizeof *m->equal);
     return m;
 }
 
@@ -401,12 +400,9 @@ static struct merged_querier *merged_of(struct querier *q)
 /* An error of source s: a warning if it is optional. True if the answer goes on without it. */
 static bool tolerate(struct merged_querier *m, struct merged_source *s, const struct err *own, struct err *err)
 {
-    if (s->optional) {
-        if (s->warning.n == 0)
-            s->warning = arena_str(m->base.arena, err_text(own));
-        return true;
-    }
-    return err_copy(err, own);
+    if (s->optional && s->warning.n == 0)
+        s->warning = arena_str(m->base.arena, err_text(own));
+    return s->optional || err_copy(err, own);
 }
 
 static bool merged_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,
@@ -507,7 +503,7 @@ static bool merged_exemplars(struct querier *q, const struct matchers *sets, siz
                 return false;
             continue;
         }
-        struct exemplar_series *both = arena_alloc_array(q->arena, *n + part_n + 1, sizeof *both);
+        struct exemplar_series *both = arena_alloc_array(q->arena, *n + part_n, sizeof *both);
         size_t k = 0, i = 0, j = 0;
         while (i < *n || j < part_n) {
             int c = i == *n ? 1 : j == part_n ? -1 : labels_cmp_prometheus((*out)[i].labels, part[j].labels);
@@ -540,9 +536,8 @@ static void merged_close(struct querier *q)
 
 static void add_warning(struct strs *to, struct str text)
 {
-    if (str_among(to->v, to->n, text))
-        return;
-    to->v[to->n++] = text;
+    if (!str_among(to->v, to->n, text))
+        to->v[to->n++] = text;
 }
 
 /* Its own, then those of the sources, each once. */
@@ -582,7 +577,7 @@ struct querier *merge_querier(struct arena *a, const struct merge_source *source
     struct merged_querier *m = ARENA_NEW(a, struct merged_querier);
     *m = (struct merged_querier){
         .base = { .ops = &merged_querier_ops, .arena = a, .mint = mint, .maxt = maxt },
-        .v = arena_alloc_array(a, n + 1, sizeof *m->v),
+        .v = arena_alloc_array(a, n, sizeof *m->v),
         .n = n,
     };
     for (size_t i = 0; i < n; i++)

@@ -28,5 +28,7 @@ struct series *merge_series(struct arena *a, struct series **v, size_t n);
  * histograms. Makes them one. At equal times, also of a float and a histogram, the first run's sample stays. Runs that
  * do not interleave cost nothing. */
 void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1);
+/* The first of the ascending times [low, high) that is not before t; high: all are. */
+size_t times_find_from(const int64_t *times, size_t low, size_t high, int64_t t);
 
 #endif
