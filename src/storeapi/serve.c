@@ -49,7 +49,6 @@ struct serving {
     store_send *send;
     void *arg;
     size_t memory_max;
-    bool gone;
 };
 
 /* What is left to ask of a part once its external labels have answered for themselves. False: they do not match. */
@@ -237,15 +236,15 @@ static void write_in_order(struct serving *s, struct str chunks)
         store_chunk_write(&s->frame, &s->chunks.v[i]);
 }
 
+/* False: the client has gone. */
 static bool flush(struct serving *s)
 {
     if (s->batched && s->q.batch > 1)
         pb_end(&s->frame, s->batch_mark);
-    if (s->frame.n)
-        s->gone |= !s->send(s->arg, buf_view(&s->frame));
+    const bool wanted = s->frame.n == 0 || s->send(s->arg, buf_view(&s->frame));
     buf_reset(&s->frame);
     s->batched = 0;
-    return !s->gone;
+    return wanted;
 }
 
 static bool write_series(struct serving *s, const struct row *row, const struct row_chunks *chunks, struct err *err)
@@ -386,7 +385,7 @@ static bool serve_texts(struct serving *s, bool names, struct err *err)
         const struct strs unique = { t.v, str_sort_unique(t.v, t.n, s->q.limit) };
         const struct strs warnings = all_warnings(s);
         store_texts_write(&s->frame, &unique, &warnings);
-        s->gone |= !s->send(s->arg, buf_view(&s->frame));
+        (void)s->send(s->arg, buf_view(&s->frame));
     }
     mem_free(t.v);
     return ok;

@@ -251,7 +251,7 @@ static void put_value(struct sending *s, const struct topic_field *f)
 {
     struct str text;
     struct labels ls;
-    int64_t whole = 0;
+    int64_t whole;
     if (jr_take_null(&s->r))
         return;
     switch (f->kind) {
