@@ -21,17 +21,15 @@ static void add_one(struct view_exemplars *all, struct labels series, struct str
 
 void view_exemplars_add(struct view_exemplars *all, struct str message, const struct matchers *ms)
 {
-    struct str set = STR_EMPTY;
     struct labels series;
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field f, last[2];
     message = arena_str(all->arena, message);
-    for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
-        set = f.number == 1 ? f.bytes : set;
-    store_topic_labels(all->arena, set, NULL, &series);
+    (void)pb_last_fields(message, last, ARRAY_LEN(last));
+    store_topic_labels(all->arena, last[1].bytes, NULL, &series);
     if (!matchers_match(ms, series))
         return;
-    store_topic_labels(all->arena, set, &all->replica_labels, &series);
+    store_topic_labels(all->arena, last[1].bytes, &all->replica_labels, &series);
     for (pb_reader_init(&pb, message); pb_next(&pb, &f);)
         if (f.number == 2)
             add_one(all, series, f.bytes);

@@ -1,13 +1,12 @@
 #include "objstore/azure_int.h"
 
 #include "base/base64.h"
+#include "base/mem.h"
 #include "base/num.h"
 #include "crypto/hash.h"
 #include "http/url.h"
 #include "json/xml.h"
 #include "model/config_types.h"
-
-#include <stdlib.h>
 
 #define API_VERSION "2021-12-02"
 
@@ -226,8 +225,7 @@ bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void 
     for (const struct xml_node *e = blobs->first; e; e = e->next)
         if (!read_entry(e, v, &n, err))
             return false;
-    if (n)
-        qsort(v, n, sizeof *v, by_name); /* folders may come before all objects */
+    mem_sort(v, n, sizeof *v, by_name); /* folders may come before all objects */
     for (size_t i = 0; i < n; i++)
         if (!visit(arg, &v[i], err))
             return false;

@@ -179,11 +179,9 @@ static bool folder_remove(struct bucket *b, struct str name, struct err *err)
     struct str p = path_of(f, &path, name);
     /* Synced, because who removes a block relies on the order: meta.json must not be back after a power cut while its chunks are not. */
     bool ok = f->fs->remove(f->fs, p, &why) && f->fs->sync_dir(f->fs, parent_of(p), &why);
-    for (p = parent_of(p); ok && p.n > f->root.n;) { /* ends at the first that is not empty */
-        if (!f->fs->remove(f->fs, p, &why))
-            break;
+    do /* ends at the first that is not empty */
         p = parent_of(p);
-    }
+    while (ok && p.n > f->root.n && f->fs->remove(f->fs, p, &why));
     buf_deinit(&path);
     return ok || why.code == ERR_NOT_FOUND || err_copy(err, &why);
 }
@@ -197,7 +195,7 @@ static bool show(struct folder_bucket *f, struct str name, struct buf *path, boo
     if (str_ends(name, STR(SUFFIX_PART)))
         return true;
     if (!f->fs->stat(f->fs, path_of(f, path, name), &st, &why))
-        return why.code == ERR_NOT_FOUND || err_set(err, why.code, "%s", why.text); /* removed meanwhile is fine */
+        return why.code == ERR_NOT_FOUND || err_copy(err, &why); /* removed meanwhile is fine */
     if (st.is_dir && recursive)
         return f->base.ops->list(&f->base, name, true, visit, arg, err);
     struct buf text = { 0 };
@@ -213,13 +211,9 @@ static bool folder_list(struct bucket *b, struct str folder, bool recursive, buc
     struct folder_bucket *f = folder_of(b);
     struct buf path = { 0 }, names = { 0 }, name = { 0 };
     struct err why = { 0 };
-    bool ok = f->fs->list(f->fs, path_of(f, &path, folder), &names, &why);
-    if (!ok && why.code != ERR_NOT_FOUND)
-        *err = why;
-    struct str rest = buf_view(&names);
-    bool there = ok;
-    ok = ok || why.code == ERR_NOT_FOUND;
-    while (there && ok && rest.n) {
+    const bool there = f->fs->list(f->fs, path_of(f, &path, folder), &names, &why);
+    bool ok = there || why.code == ERR_NOT_FOUND || err_copy(err, &why);
+    for (struct str rest = buf_view(&names); there && ok && rest.n;) {
         size_t n = str_find_byte(rest, '\0');
         buf_reset(&name);
         buf_printf(&name, "%.*s%s%.*s", STR_ARG(folder), folder.n ? "/" : "", (int)n, rest.p);
