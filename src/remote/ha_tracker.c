@@ -66,7 +66,9 @@ static void forget_old(struct ha_tracker *t, wall_ms now)
     struct election *e;
     for (size_t i = 0; (e = map_next(&t->clusters, &i)) != NULL;)
         if (now - e->seen > FORGET_MS) {
-            election_free(map_remove(&t->clusters, buf_view(&e->cluster)));
+            const struct election *removed = map_remove(&t->clusters, buf_view(&e->cluster));
+            ASSERT(removed == e);
+            election_free(e);
             i = 0; /* a walk does not survive that */
         }
 }
@@ -74,18 +76,21 @@ static void forget_old(struct ha_tracker *t, wall_ms now)
 /* NULL: there are too many. */
 static struct election *election_new(struct ha_tracker *t, struct str cluster, wall_ms now)
 {
+    ASSERT(cluster.n <= HA_NAME_BYTES_MAX); /* or peers would pass its records over */
     if (t->clusters.count >= t->c.clusters_max)
         forget_old(t, now);
     if (t->clusters.count >= t->c.clusters_max)
         return NULL;
     struct election *e = MEM_NEW(struct election);
     buf_str(&e->cluster, cluster);
-    map_put(&t->clusters, buf_view(&e->cluster), e);
+    const struct election *before = map_put(&t->clusters, buf_view(&e->cluster), e);
+    ASSERT(!before);
     return e;
 }
 
 static void elect(struct election *e, struct str replica, wall_ms since, wall_ms seen)
 {
+    ASSERT(replica.n <= HA_NAME_BYTES_MAX);
     buf_reset(&e->replica);
     buf_str(&e->replica, replica);
     e->since = since;
@@ -132,6 +137,7 @@ void ha_tracker_write(const struct ha_tracker *t, struct buf *out)
 
 static bool wins(const struct ha_tracker *t, const struct election *mine, struct str replica, wall_ms since, wall_ms seen)
 {
+    ASSERT(!str_eq(replica, buf_view(&mine->replica))); /* H1 is about rivals */
     int64_t later = seen - mine->seen;
     if (later >= t->c.failover_ms || later <= -t->c.failover_ms)
         return later > 0;

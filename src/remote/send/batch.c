@@ -33,6 +33,7 @@ size_t out_batch_floats(struct out_batch *b, struct series_table *series, const 
     const uint32_t number = b->number;
     bool dropped, repeats = b->repeats;
     size_t i = 0;
+    ASSERT(b->n <= b->capacity);
     if (b->capacity - b->n < n)
         out_batch_grow(b, n);
     for (struct out_item *items = b->v + b->n; i < n; i++) {
@@ -72,6 +73,7 @@ void out_exemplar_write(struct buf *b, const struct exemplar *e)
 
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded)
 {
+    ASSERT(s->batch == b->number); /* it stands beside a sample of its series */
     struct out_item *i = out_batch_add(b, s, 0, OUT_EXEMPLAR);
     i->u.bytes.at = u32_from_size(b->bytes.n);
     i->u.bytes.n = u32_from_size(encoded.n);

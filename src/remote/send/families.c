@@ -53,6 +53,7 @@ void family_table_end(struct family_table *t)
 {
     if (!is_same(t) || t->generation == 0)
         t->generation = t->generation + 1 == OUT_TOLD ? 1 : t->generation + 1;
+    ASSERT(t->generation > 0 && t->generation < OUT_TOLD); /* what out_series.looked_up can tell apart */
     drop_all(t, &t->now);
     t->now = t->next;
     t->next = (struct map){ 0 };

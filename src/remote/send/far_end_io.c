@@ -179,6 +179,7 @@ static bool take_record(struct far_end *f)
 /* Such as too many open files: it may pass. */
 static void tail_failed(struct far_end *f, const struct err *err)
 {
+    ASSERT(!f->has_record); /* which is borrowed from the tail */
     log_error("Remote write cannot read the log, and tries again", LOG_STR("remote_name", f->name), LOG_ERR(err));
     if (f->tail)
         tail_close(f->tail);
@@ -215,6 +216,7 @@ static bool resumes(const struct far_end *f)
 static void read_on(struct far_end *f)
 {
     size_t items = 0;
+    ASSERT(f->shards_next == f->shards_count); /* FE2: shards that are to go get nothing more */
     for (size_t n = 0; n < TURN_RECORDS && items < TURN_ITEMS; n++) {
         if (!f->has_record && !next_record(f))
             return;
@@ -354,6 +356,7 @@ void far_end_configure(struct far_end *f, const struct remote_write_config *c, s
     struct remote_sender *s = f->sender;
     struct sign_in *before = f->sign_in;
     void *owner_before = f->owner;
+    ASSERT(c->queue.max_samples_per_send > 0 && c->queue.capacity > 0);
     s->o.retain(owner);
     f->config = c;
     f->owner = owner;

@@ -42,6 +42,7 @@ static void chain(const struct message_request *q, struct message_result *r)
     for (size_t i = 0; i < q->batch->n; i++) {
         struct out_item *one = &v[i];
         struct out_series *s = one->series;
+        ASSERT_SLOW(s->item == 0 || (s->item <= i && v[s->item - 1].series == s)); /* ME1 */
         one->next = 0;
         one->follows = true;
         if (one->kind == OUT_EXEMPLAR ? s->item == 0 : one->t < q->oldest) { /* an exemplar goes with its sample */
@@ -69,6 +70,8 @@ static const struct out_item *next_of(const struct out_batch *b, const struct ou
 
 static struct str bytes_of(const struct out_batch *b, const struct out_item *i)
 {
+    ASSERT(i->kind != OUT_FLOAT);
+    ASSERT((size_t)i->u.bytes.at + i->u.bytes.n <= b->bytes.n);
     return str_of(b->bytes.p + i->u.bytes.at, i->u.bytes.n);
 }
 
@@ -143,6 +146,7 @@ static void begin(struct message_writer *w, const struct message_request *q, str
     else /* as most are: each item is a chain */
         *r = (struct message_result){ .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
                                       .highest = b->highest, .lowest = b->lowest };
+    ASSERT(out_counts_all(&r->sent) + out_counts_all(&r->too_old) == b->n);
     buf_reset(&w->plain);
     if (++w->stamp == 0) { /* old stamps would be taken for new ones */
         w->of_label_count = 0;
@@ -337,6 +341,7 @@ static inline void pack_series(struct message_writer *w, struct packing *m, cons
     pack_head(m, n);
     pack_labels(w, m, s->labels, s->labels + s->labels_count);
     for (const struct out_item *i = first; i; i = next_of(b, i)) {
+        ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
         if (i->kind == OUT_FLOAT) {
             pack_float(m, i->u.v, time_field_of(time, i->t));
             continue;
@@ -351,6 +356,7 @@ static inline void pack_series(struct message_writer *w, struct packing *m, cons
 static void put_length(struct buf *out, const char *end, size_t length)
 {
     const size_t bytes = uvarint_size(length), n = (size_t)(end - out->p) - LENGTH_BYTES;
+    ASSERT(LENGTH_BYTES + n <= out->capacity); /* PACKER_ROOM() was enough */
     out->n = LENGTH_BYTES + n;
     buf_reserve(out, bytes);
     if (bytes != LENGTH_BYTES)
@@ -379,6 +385,7 @@ void message_write_v1(struct message_writer *w, const struct message_request *q,
         if (!b->v[i].follows)
             pack_series(w, &m, b, &b->v[i], &time, out);
     }
+    ASSERT(m.count <= w->parts_capacity);
     packer_close(&m.k);
     put_length(out, m.k.p, m.k.at);
     if (out->n > m.k.at / PACKED_PART && snappy_decode(buf_view(out), m.k.at, &w->plain, &ignored))
@@ -451,6 +458,7 @@ static void write_series_v2(struct message_writer *w, const struct message_reque
     }
     pb_end(b, refs);
     for (const struct out_item *i = first; i; i = next_of(q->batch, i)) {
+        ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
         if (i->kind == OUT_FLOAT) {
             buf_reserve(b, SAMPLE_BYTES_MAX);
             b->n = (size_t)(put_sample_rest(put_sample_head(b->p + b->n, time_field_of(time, i->t)), i->u.v, time) - b->p);

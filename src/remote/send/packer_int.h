@@ -3,6 +3,8 @@
 #ifndef TOCSIN_REMOTE_SEND_PACKER_INT_H
 #define TOCSIN_REMOTE_SEND_PACKER_INT_H
 
+#include "base/compiler.h"
+
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -42,6 +44,7 @@ static inline void packer_close(struct packer *k)
 /* Opens a copy of the text from `from` on. It grows as k->at does. */
 static inline void packer_copy(struct packer *k, size_t from)
 {
+    ASSERT_SLOW(from < k->at);
     if (k->at - from == k->distance)
         return;
     packer_close(k);
@@ -51,6 +54,7 @@ static inline void packer_copy(struct packer *k, size_t from)
 /* Where the n bytes of a literal are to be written. n is not 0. */
 static inline char *packer_literal(struct packer *k, size_t n)
 {
+    ASSERT_SLOW(n > 0);
     const size_t length_bytes = n <= 60 ? 0 : n <= 256 ? 1 : 4;
     packer_close(k);
     packer_tag(k, (length_bytes ? 59 + length_bytes : n - 1) << 2, n - 1, length_bytes);

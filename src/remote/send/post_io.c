@@ -38,6 +38,7 @@ static void send(struct post *p);
 
 static void end(struct post *p, struct post_result *r)
 {
+    ASSERT(p->under_way); /* PO1 */
     p->under_way = p->failing = false;
     p->done(p->arg, r);
 }
@@ -45,6 +46,7 @@ static void end(struct post *p, struct post_result *r)
 static void repeat(void *arg)
 {
     struct post *p = arg;
+    ASSERT(p->under_way && p->failing);
     p->attempt++;
     if (!p->renew(p->arg)) {
         end(p, &(struct post_result){ .end = POST_EMPTY });
@@ -194,6 +196,7 @@ static void perform(struct post *p)
         n += sign_in_headers(p->sign_in, &p->arena, c->url, buf_view(&p->body), v, n, v + n);
     if (p->attempt)
         v[n++] = (struct http_header){ STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt) };
+    ASSERT(n + 2 <= HEADERS_OWN + c->headers.n + SIGN_IN_HEADERS_MAX); /* for go_by_line() */
     p->call = (struct http_call){ .method = STR("POST"), .url = c->url, .headers = v, .headers_count = n,
                                   .body = buf_view(&p->body), .config = &c->http, .timeout_ms = c->timeout_ms,
                                   .response_bytes_max = ANSWER_BYTES_MAX, .any_address = c->round_robin_dns,
@@ -207,6 +210,7 @@ static void perform(struct post *p)
 static void signed_in(void *arg, const struct err *err)
 {
     struct post *p = arg;
+    ASSERT(p->under_way && p->waiting); /* PO1 */
     p->waiting = false;
     if (err)
         fail(p, err, 0);

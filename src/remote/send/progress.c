@@ -105,6 +105,7 @@ void progress_close(struct progress_file *f)
 bool progress_save(struct progress_file *f, const struct progress *p, struct err *err)
 {
     struct buf b = { 0 };
+    ASSERT(p->shards > 0); /* none would read as "nothing is known" */
     buf_c(&b, "tocsinRW");
     buf_le32(&b, VERSION);
     buf_le32(&b, u32_from_size(p->shards));
@@ -112,6 +113,7 @@ bool progress_save(struct progress_file *f, const struct progress *p, struct err
     put_crc(&b, 0);
     for (size_t i = 0; i < p->shards; i++)
         put_shard(&b, &p->v[i]);
+    ASSERT(b.n == HEADER_BYTES + p->shards * SHARD_BYTES); /* where notes go */
     close_file(f);
     bool ok = fs_replace_file(f->fs, f->path, buf_view(&b), err) && f->fs->open(f->fs, f->path, FS_WRITE, &f->file, err);
     buf_deinit(&b);

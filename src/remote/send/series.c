@@ -29,6 +29,7 @@ void out_label_split(struct str label, struct str *name, struct str *value)
     struct str inner = take_text(&label);
     *name = take_text(&inner);
     *value = take_text(&inner);
+    ASSERT(label.n == 0 && inner.n == 0);
 }
 
 struct str out_series_name(const struct symtab *texts, const struct out_series *s)
@@ -91,6 +92,7 @@ static struct out_series *out_series_new(struct series_table *t, struct labels l
 
 static void out_series_free(struct symtab *texts, struct out_series *s)
 {
+    ASSERT(!s->is_late); /* the table would know its address */
     for (size_t i = 0; i < s->labels_count; i++)
         symtab_release(texts, s->labels[i]);
     symtab_release(texts, s->metadata);
@@ -141,10 +143,13 @@ void series_table_put(struct series_table *t, const struct tail_series *told, ui
         return;
     }
     if (s) { /* SE3 */
-        *make_place(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE, t->displaced % SERIES_PAGE) = s;
+        void **aside = make_place(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE, t->displaced % SERIES_PAGE);
+        ASSERT(!*aside);
+        *aside = s;
         t->displaced++;
     }
     s = out_series_new(t, told->labels);
+    ASSERT(!is_mark(s)); /* SE1 */
     if (s)
         s->segment = segment;
     *place = s ? s : drop_mark(segment);
@@ -164,6 +169,7 @@ void series_table_set_late(struct series_table *t, struct out_series *s, struct 
 
 struct str series_table_late(const struct series_table *t, const struct out_series *s)
 {
+    ASSERT(s->is_late);
     return buf_view(map64_get(&t->late, (uintptr_t)s));
 }
 
@@ -215,6 +221,7 @@ void series_table_collect(struct series_table *t, uint64_t before)
 void series_table_deinit(struct series_table *t)
 {
     series_table_collect(t, UINT64_MAX);
+    ASSERT(t->pages.count == 0 && t->late.count == 0);
     map64_deinit(&t->pages);
     map64_deinit(&t->late);
     arena_deinit(&t->scratch);

@@ -48,6 +48,7 @@ struct out_batch *shard_room(struct shard *s, struct item_place place)
             return NULL;
         b = f->spare ? f->spare : out_batch_new();
         f->spare = b->next;
+        ASSERT(b->n == 0);
         b->next = NULL;
         b->number = ++f->batches_opened;
         b->first = place;
@@ -148,6 +149,9 @@ static void end_batch(struct shard *s)
 {
     struct far_end *f = s->to;
     struct out_batch *b = s->sending;
+    ASSERT(!s->post.under_way); /* FE1 */
+    ASSERT(b->histograms <= b->samples && b->samples <= b->n);
+    ASSERT(f->pending[OUT_FLOAT] + f->pending[OUT_HISTOGRAM] >= b->samples);
     f->pending[OUT_FLOAT] -= b->samples - b->histograms;
     f->pending[OUT_HISTOGRAM] -= b->histograms;
     f->pending[OUT_EXEMPLAR] -= b->n - b->samples;
@@ -165,6 +169,8 @@ static void next(struct shard *s)
         s->first = b->next;
         s->last = s->first ? s->last : NULL;
         s->batches--;
+        ASSERT((s->batches == 0) == !s->first);
+        ASSERT(b->samples > 0); /* only a sample opens one */
         s->sending = b;
         s->message = (struct message_result){ 0 };
         far_end_adopt(f, &s->post, &s->owner);
@@ -184,6 +190,7 @@ static void next(struct shard *s)
 static void fall_back(struct shard *s, const struct post_result *r)
 {
     struct far_end *f = s->to;
+    ASSERT(s->post.v2); /* so it happens once */
     if (f->v2)
         log_warn("The far end does not take remote write 2.0: going on with 1.0", LOG_STR("remote_name", f->name),
                  LOG_STR("url", f->url), LOG_ERR(&r->err));
@@ -213,6 +220,7 @@ static void done(void *arg, const struct post_result *r)
 {
     struct shard *s = arg;
     struct far_end *f = s->to;
+    ASSERT(s->sending); /* FE1 */
     if (r->end == POST_UNSUPPORTED) {
         fall_back(s, r);
         return;
@@ -307,6 +315,9 @@ bool shards_idle(const struct far_end *f)
 void shards_make(struct far_end *f, size_t n, const struct progress *before)
 {
     int64_t newest = INT64_MIN;
+    ASSERT(n > 0);
+    ASSERT(shards_idle(f)); /* FE2 */
+    ASSERT(before ? before->shards == n : !f->resuming); /* FE2 */
     for (size_t i = 0; i < f->shards_count; i++)
         newest = f->shards[i]->newest_t > newest ? f->shards[i]->newest_t : newest;
     shards_free(f);

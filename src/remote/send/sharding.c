@@ -1,6 +1,8 @@
 /* Constants are upstream's. */
 #include "remote/send/sharding_int.h"
 
+#include "base/compiler.h"
+
 #include <math.h>
 
 #define WEIGHT         0.2
@@ -21,6 +23,7 @@ void moving_rate_look(struct moving_rate *r)
 
 size_t sharding_choose(const struct sharding_view *v, double *wanted)
 {
+    ASSERT(v->min > 0 && v->min <= v->max);
     if (v->sent <= 0)
         return v->shards;
     double kept = v->sent / (v->dropped + v->sent);
