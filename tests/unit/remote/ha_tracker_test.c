@@ -209,6 +209,8 @@ static void names_are_bounded_whoever_says_them(void **state)
     hear(t, STR_EMPTY, STR("a"), 0, 0, 0);
     assert_false(ha_tracker_merge(t, STR("\x05\x0a"), NOW, &err));
     assert_string_equal(err.text, "elections of the HA tracker are cut");
+    assert_false(ha_tracker_merge(t, STR("\x01\x0a"), NOW, &err));
+    assert_string_equal(err.text, "an election of the HA tracker is damaged");
     assert_elections(t, "");
     hear(t, longest, longest, 0, 0, 0);
     assert_int_equal(ha_tracker_ask(t, longest, STR("a"), NOW, &elected, &news), HA_REFUSE);

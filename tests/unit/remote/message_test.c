@@ -13,6 +13,8 @@
 #include "wire/pb.h"
 #include "wire/snappy.h"
 
+#include <stdio.h>
+
 #define NOW INT64_C(1700000000000)
 
 struct fixture {
@@ -20,6 +22,7 @@ struct fixture {
     struct series_table table;
     struct message_writer writer;
     struct out_batch *batch;
+    size_t packed_bytes; /* of the last message of 1.0 */
 };
 
 static void begin(struct fixture *f)
@@ -51,7 +54,8 @@ static void write_v1(struct fixture *f, int64_t oldest, struct buf *plain, struc
     struct err err = { 0 };
     const struct message_request q = { .batch = f->batch, .oldest = oldest };
     message_write_v1(&f->writer, &q, &packed, r);
-    assert_true(snappy_decode(buf_view(&packed), 1 << 20, plain, &err));
+    assert_true(snappy_decode(buf_view(&packed), SIZE_MAX, plain, &err) && packed.p[packed.n] == 0);
+    f->packed_bytes = packed.n;
     buf_deinit(&packed);
 }
 
@@ -261,6 +265,106 @@ static void a_reference_may_go_to_another_series_while_the_first_waits(void **st
     end(&f);
 }
 
+/* Scrapes as they are: 12 metrics of the same 40 label sets each. `values`: how those of neighbours differ. */
+enum values { ALL_ZERO, SMALL_COUNTS, LARGE_COUNTS, REPEATED_FRACTIONS };
+static void add_scrapes(struct fixture *f, enum values values, int scrapes)
+{
+    for (int scrape = 0; scrape < scrapes; scrape++)
+        for (unsigned i = 0; i < 12 * 40; i++) {
+            char name[48], path[24];
+            const double v[] = { 0, i % 7, 1e12 + i * i, 0.1 * (i % 40) };
+            bool dropped;
+            snprintf(name, sizeof name, "http_server_%.*s_total", (int)(8 + i / 40), "requests_in_flight_now");
+            snprintf(path, sizeof path, "/api/v1/items/%u", i % 40);
+            const struct label ls[] = { { STR("__name__"), str_c(name) },
+                                        { STR("cluster"), STR("production-europe-west") },
+                                        { STR("code"), i % 2 ? STR("200") : STR("500") },
+                                        { STR("instance"), STR("web-7.example.org:9100") },
+                                        { STR("job"), STR("frontend") },
+                                        { STR("path"), str_c(path) } };
+            series_table_put(&f->table, &(struct tail_series){ i, { ls, ARRAY_LEN(ls) } }, 1);
+            out_batch_float(f->batch, series_table_get(&f->table, i, &dropped), NOW + scrape * 15000, v[values]);
+        }
+}
+
+/* ME3. The bytes are what was reached: a change may lower them, and has to say why it raises them. */
+static void a_scrape_is_packed_to_a_ninth_without_its_text(void **state)
+{
+    static const struct {
+        enum values values;
+        int scrapes;
+        size_t bytes_max;
+    } rows[] = {
+        { ALL_ZERO, 1, 8991 },           { SMALL_COUNTS, 1, 10324 }, { LARGE_COUNTS, 1, 10154 },
+        { REPEATED_FRACTIONS, 1, 9299 }, { SMALL_COUNTS, 2, 8381 },
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct fixture f;
+        struct message_result r;
+        struct buf plain = { 0 };
+        begin(&f);
+        f.batch->number = 1;
+        add_scrapes(&f, rows[i].values, rows[i].scrapes);
+        write_v1(&f, INT64_MIN, &plain, &r);
+        assert_int_equal(f.writer.plain.n > 0, rows[i].scrapes > 1); /* times that alternate need the search */
+        assert_in_range(f.packed_bytes, 1, rows[i].bytes_max);
+        buf_deinit(&plain);
+        end(&f);
+    }
+}
+
+/* Lengths of one to four bytes, of a series and of the whole. */
+static void a_long_label_is_packed_by_a_search_and_its_memory_is_given_back(void **state)
+{
+    static const size_t lengths[] = { 88, 89, 90, 91, 92, 16339, 16340, 16341, 16342, 16343, 5 << 20 };
+    struct buf name = { 0 };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {
+        struct fixture f;
+        struct message_result r;
+        struct buf plain = { 0 }, expected = { 0 };
+        begin(&f);
+        buf_fill(&name, 'x', lengths[i] - name.n);
+        out_batch_float(f.batch, add_series(&f, 1, name.p), 1, 0);
+        size_t series = pb_begin(&expected, 1);
+        out_label_write(&expected, STR("__name__"), buf_view(&name));
+        out_label_write(&expected, STR("job"), STR("j"));
+        pb_write_str(&expected, 2, STR("\x09\0\0\0\0\0\0\0\0\x10\x01"));
+        pb_end(&expected, series);
+        write_v1(&f, INT64_MIN, &plain, &r);
+        assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
+        assert_true(f.packed_bytes < 60 + plain.n / 10);
+        message_write_v2(&f.writer, &(struct message_request){ .batch = f.batch }, &plain, &r);
+        assert_int_equal(f.writer.plain.capacity == 0, i + 1 == ARRAY_LEN(lengths));
+        assert_true(f.writer.series.capacity > 0);
+        buf_deinit(&plain);
+        buf_deinit(&expected);
+        end(&f);
+    }
+    buf_deinit(&name);
+}
+
+static void labels_of_a_message_four_billion_messages_ago_are_forgotten(void **state)
+{
+    struct fixture f;
+    struct message_result r;
+    struct buf first = { 0 }, later = { 0 };
+    (void)state;
+    begin(&f);
+    out_batch_float(f.batch, add_series(&f, 1, "a"), 0, 1);
+    const struct message_request q = { .batch = f.batch };
+    message_write_v2(&f.writer, &q, &first, &r);
+    f.writer.stamp = UINT32_MAX;
+    for (int i = 0; i < 2; i++) {
+        message_write_v2(&f.writer, &q, &later, &r);
+        assert_true(str_eq(buf_view(&first), buf_view(&later)));
+    }
+    buf_deinit(&first);
+    buf_deinit(&later);
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -270,6 +374,9 @@ int main(void)
         cmocka_unit_test(symbols_stand_once_and_the_first_is_empty),
         cmocka_unit_test(copies_and_literals_decode_to_the_plain_message),
         cmocka_unit_test(a_reference_may_go_to_another_series_while_the_first_waits),
+        cmocka_unit_test(a_scrape_is_packed_to_a_ninth_without_its_text),
+        cmocka_unit_test(a_long_label_is_packed_by_a_search_and_its_memory_is_given_back),
+        cmocka_unit_test(labels_of_a_message_four_billion_messages_ago_are_forgotten),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

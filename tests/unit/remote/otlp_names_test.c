@@ -103,6 +103,48 @@ static void members_of_json_may_have_the_names_of_the_proto_file(void **state)
     arena_deinit(&a);
 }
 
+static void a_name_of_any_number_of_words_gets_its_suffixes(void **state)
+{
+    struct buf name = { 0 };
+    struct err err;
+    (void)state;
+    for (size_t words = 1; words < 140; words++) {
+        struct buf made = { 0 };
+        buf_c(&name, words > 1 ? "..a" : "a");
+        assert_true(otlp_metric_name(&made, OTLP_UNDERSCORE_WITH_SUFFIXES, buf_view(&name), STR("By/s"), OTLP_COUNTER, &err));
+        assert_true(str_ends(buf_view(&made), STR("a_bytes_per_second_total")));
+        assert_true(words > 127 || made.n == 2 * words + strlen("bytes_per_second_total"));
+        buf_deinit(&made);
+    }
+    buf_deinit(&name);
+}
+
+static void a_set_of_labels_stays_sorted_and_an_empty_value_removes(void **state)
+{
+    static const struct {
+        const char *name, *value, *then;
+    } steps[] = {
+        { "b", "", "{}" },
+        { "b", "1", "{b=\"1\"}" },
+        { "c", "2", "{b=\"1\", c=\"2\"}" },
+        { "a", "3", "{a=\"3\", b=\"1\", c=\"2\"}" },
+        { "c", "4", "{a=\"3\", b=\"1\", c=\"4\"}" },
+        { "a", "", "{b=\"1\", c=\"4\"}" },
+        { "c", "", "{b=\"1\"}" },
+        { "c", "5", "{b=\"1\", c=\"5\"}" },
+    };
+    struct label room[3];
+    struct label_set s = { room, 0 };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        struct buf b = { 0 };
+        label_set_put(&s, str_c(steps[i].name), str_c(steps[i].value));
+        labels_write_prometheus(&b, (struct labels){ s.v, s.n });
+        assert_string_equal(b.p, steps[i].then);
+        buf_deinit(&b);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -111,6 +153,8 @@ int main(void)
         cmocka_unit_test(buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets),
         cmocka_unit_test(lists_are_json_that_is_not_meant_for_html),
         cmocka_unit_test(members_of_json_may_have_the_names_of_the_proto_file),
+        cmocka_unit_test(a_name_of_any_number_of_words_gets_its_suffixes),
+        cmocka_unit_test(a_set_of_labels_stays_sorted_and_an_empty_value_removes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -497,6 +497,32 @@ static void what_a_request_expands_to_is_bounded(void **state)
     assert_bomb_is_refused(REMOTE_LABEL_BYTES_MAX, 1, "labels too large");
 }
 
+static void a_few_buffers_that_are_not_large_are_lent_again_empty(void **state)
+{
+    struct receiver *r = receiver_new(&(struct receiver_options){ 0 });
+    struct buf v[20];
+    size_t warm = 0;
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        v[i] = receiver_lend(r);
+        assert_int_equal(v[i].capacity, 0);
+        buf_fill(&v[i], 'x', i ? 100 : 5 << 20);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        receiver_take_back(r, &v[i]);
+        assert_null(v[i].p);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        v[i] = receiver_lend(r);
+        assert_true(v[i].n == 0 && v[i].capacity < 1 << 20);
+        warm += v[i].capacity > 0;
+    }
+    assert_in_range(warm, 2, ARRAY_LEN(v) - 2);
+    for (size_t i = 0; i < ARRAY_LEN(v); i++)
+        receiver_take_back(r, &v[i]);
+    receiver_free(r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -512,6 +538,7 @@ int main(void)
         cmocka_unit_test(the_start_of_a_counter_is_a_zero_once),
         cmocka_unit_test(who_takes_over_leaves_no_gap_and_no_doubles),
         cmocka_unit_test(what_a_request_expands_to_is_bounded),
+        cmocka_unit_test(a_few_buffers_that_are_not_large_are_lent_again_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

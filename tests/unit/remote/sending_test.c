@@ -176,6 +176,7 @@ static void end(void)
     series_table_deinit(&w.table);
     family_table_deinit(&w.families);
     message_writer_deinit(&w.writer);
+    assert_int_equal(symtab_count(w.texts), 0);
     symtab_free(w.texts);
 }
 

@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/mem.h"
 #include "remote/send/batch_int.h"
 #include "remote/send/families_int.h"
 #include "remote/send/series_int.h"
@@ -146,6 +147,119 @@ static void a_run_of_floats_ends_at_what_needs_a_closer_look(void **state)
     symtab_free(texts);
 }
 
+static struct out_series *tell(struct series_table *t, uint64_t ref, const char *name, uint32_t segment)
+{
+    struct label l = { STR("n"), str_c(name) };
+    const struct tail_series told = series_of(ref, &l, l.value.n > 0);
+    bool dropped;
+    series_table_put(t, &told, segment);
+    struct out_series *s = series_table_get(t, ref, &dropped);
+    assert_int_equal(dropped, s == NULL);
+    return s;
+}
+
+static void a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    bool dropped;
+    (void)state;
+    series_table_init(&t, texts);
+    struct out_series *last_ref = tell(&t, UINT64_MAX, "z", 2), *first = tell(&t, 0, "a", 1);
+    assert_ptr_equal(tell(&t, 0, "a", 1), first);
+    assert_int_equal(first->hash, labels_fingerprint((struct labels){ &(struct label){ STR("n"), STR("a") }, 1 }));
+    assert_int_equal(out_series_name(texts, first).n, 0);
+    for (int i = 0; i < 3 * SERIES_PAGE; i++)
+        tell(&t, 0, i % 2 ? "a" : "b", 1);
+    series_table_collect(&t, 1);
+    assert_int_equal(symtab_count(texts), 3);
+    series_table_collect(&t, 2);
+    assert_int_equal(symtab_count(texts), 1);
+    assert_int_equal(t.pages.count, 1);
+    assert_null(series_table_get(&t, 0, &dropped));
+    assert_ptr_equal(series_table_get(&t, UINT64_MAX, &dropped), last_ref);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    bool dropped;
+    (void)state;
+    series_table_init(&t, texts);
+    assert_null(tell(&t, 1, "", 6)); /* no label is left */
+    assert_null(tell(&t, 1, "", 7));
+    series_table_describe(&t, &(struct tail_metadata){ 1, { .type = SERIES_GAUGE } });
+    series_table_collect(&t, 7);
+    assert_true(!series_table_get(&t, 1, &dropped) && dropped);
+    series_table_collect(&t, 8);
+    assert_true(!series_table_get(&t, 1, &dropped) && !dropped);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void any_of_type_unit_and_help_is_metadata(void **state)
+{
+    static const struct series_metadata rows[] = {
+        { SERIES_GAUGE, STR_INIT(""), STR_INIT("") },
+        { SERIES_UNKNOWN, STR_INIT("u"), STR_INIT("") },
+        { SERIES_UNKNOWN, STR_INIT(""), STR_INIT("h") },
+        { SERIES_UNKNOWN, STR_INIT(""), STR_INIT("") },
+    };
+    struct symtab *texts = symtab_new();
+    struct series_table t;
+    (void)state;
+    series_table_init(&t, texts);
+    const struct out_series *s = tell(&t, 1, "a", 1);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        series_table_describe(&t, &(struct tail_metadata){ 1, rows[i] });
+        const struct series_metadata m = out_metadata_of(texts, s->metadata);
+        assert_true(m.type == rows[i].type && str_eq(m.unit, rows[i].unit) && str_eq(m.help, rows[i].help));
+        assert_int_equal(symtab_count(texts), i < 3 ? 2 : 1);
+    }
+    assert_int_equal(s->metadata, 0);
+    series_table_deinit(&t);
+    symtab_free(texts);
+}
+
+static void generations_of_families_go_round_and_are_never_taken_for_the_log(void **state)
+{
+    struct symtab *texts = symtab_new();
+    struct family_table families;
+    (void)state;
+    family_table_init(&families, texts);
+    families.generation = OUT_TOLD - 2;
+    for (int i = 0; i < 2; i++) {
+        family_table_add(&families, i ? STR("a") : STR("b"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
+        family_table_end(&families);
+        assert_int_equal(families.generation, i ? 1 : OUT_TOLD - 1);
+    }
+    family_table_add(&families, STR("half told"), SERIES_GAUGE, STR_EMPTY, STR_EMPTY);
+    family_table_deinit(&families);
+    assert_int_equal(symtab_count(texts), 0);
+    symtab_free(texts);
+}
+
+static void a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory(void **state)
+{
+    static const char large[2 << 20];
+    struct out_series *s = mem_alloc(sizeof *s);
+    struct out_batch *b = out_batch_new();
+    (void)state;
+    for (size_t n = 9; n; n = n < sizeof large ? sizeof large : 0) {
+        assert_true(b->highest == INT64_MIN && b->lowest == INT64_MAX);
+        out_batch_histogram(b, s, 1, &(struct int_histogram){ 0 }, NULL);
+        out_batch_exemplar(b, s, str_of(large, n));
+        out_batch_reset(b);
+        assert_true(b->n == 0 && b->samples == 0 && b->histograms == 0 && b->bytes.n == 0 && !b->repeats);
+        assert_int_equal(b->bytes.capacity > 0, n < sizeof large);
+    }
+    out_batch_free(b);
+    mem_free(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -153,6 +267,11 @@ int main(void)
         cmocka_unit_test(a_series_that_waits_outlives_the_cut),
         cmocka_unit_test(a_series_is_described_by_its_family),
         cmocka_unit_test(a_run_of_floats_ends_at_what_needs_a_closer_look),
+        cmocka_unit_test(a_series_that_is_told_again_is_the_same_and_others_of_its_reference_last_until_the_cut),
+        cmocka_unit_test(that_a_series_is_dropped_is_known_for_as_long_as_the_log_has_it),
+        cmocka_unit_test(any_of_type_unit_and_help_is_metadata),
+        cmocka_unit_test(generations_of_families_go_round_and_are_never_taken_for_the_log),
+        cmocka_unit_test(a_batch_is_used_again_without_what_it_had_and_keeps_no_large_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
