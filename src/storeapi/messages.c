@@ -37,11 +37,11 @@ static const struct numbers {
 static unsigned read_aggregates(struct pb_field *f)
 {
     unsigned mask = 0;
-    bool failed = false;
+    bool ignored;
     uint64_t v = f->value;
     if (f->type == PB_VARINT)
         return v < STORE_PARTS ? 1u << v : 0;
-    while (pb_packed_varint(&f->bytes, &v, &failed))
+    while (pb_packed_varint(&f->bytes, &v, &ignored))
         mask |= v < STORE_PARTS ? 1u << v : 0;
     return mask;
 }

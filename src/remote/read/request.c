@@ -42,10 +42,10 @@ static bool read_query(struct arena *a, struct str message, size_t *matchers, si
 /* *named: the request names kinds of answers; *known: one of them is ours. */
 static void take_kinds(struct read_request *q, struct pb_field *f, bool *named, bool *known)
 {
-    bool failed = false;
+    bool ignored;
     uint64_t kind = f->value;
-    for (bool more = f->type == PB_VARINT || pb_packed_varint(&f->bytes, &kind, &failed); more;
-         more = f->type == PB_LEN && pb_packed_varint(&f->bytes, &kind, &failed)) {
+    for (bool more = f->type == PB_VARINT || pb_packed_varint(&f->bytes, &kind, &ignored); more;
+         more = f->type == PB_LEN && pb_packed_varint(&f->bytes, &kind, &ignored)) {
         *named = true;
         if (!*known && (kind == SAMPLES || kind == STREAMED_XOR_CHUNKS)) {
             q->streamed = kind == STREAMED_XOR_CHUNKS;

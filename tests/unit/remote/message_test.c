@@ -335,9 +335,10 @@ static void a_long_label_is_packed_by_a_search_and_its_memory_is_given_back(void
         write_v1(&f, INT64_MIN, &plain, &r);
         assert_true(str_eq(buf_view(&plain), buf_view(&expected)));
         assert_true(f.packed_bytes < 60 + plain.n / 10);
+        out_batch_exemplar(f.batch, f.batch->v->series, buf_view(&name));
         message_write_v2(&f.writer, &(struct message_request){ .batch = f.batch }, &plain, &r);
         assert_int_equal(f.writer.plain.capacity == 0, i + 1 == ARRAY_LEN(lengths));
-        assert_true(f.writer.series.capacity > 0);
+        assert_int_equal(f.writer.series.capacity == 0, i + 1 == ARRAY_LEN(lengths));
         buf_deinit(&plain);
         buf_deinit(&expected);
         end(&f);
