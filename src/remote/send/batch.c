@@ -33,6 +33,7 @@ size_t out_batch_floats(struct out_batch *b, struct series_table *series, const 
     const uint32_t number = b->number;
     bool dropped, repeats = b->repeats;
     size_t i = 0;
+    ASSERT(b->n <= b->capacity);
     if (b->capacity - b->n < n)
         out_batch_grow(b, n);
     for (struct out_item *items = b->v + b->n; i < n; i++) {
@@ -65,14 +66,14 @@ void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t, c
 
 void out_exemplar_write(struct buf *b, const struct exemplar *e)
 {
-    for (size_t i = 0; i < e->labels.n; i++)
-        out_label_write(b, e->labels.v[i].name, e->labels.v[i].value);
+    labels_write_pb(b, 1, e->labels);
     pb_write_f64(b, 2, e->value);
     pb_write_i64(b, 3, e->t);
 }
 
 void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded)
 {
+    ASSERT(s->batch == b->number); /* it stands beside a sample of its series */
     struct out_item *i = out_batch_add(b, s, 0, OUT_EXEMPLAR);
     i->u.bytes.at = u32_from_size(b->bytes.n);
     i->u.bytes.n = u32_from_size(encoded.n);
