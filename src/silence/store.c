@@ -118,7 +118,8 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
     struct entry *e = map_get(&st->by_id, value->id);
     bool lasts_longer = false;
     st->version++;
-    if (e && !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count)) {
+    if (e && (e->value->uncompiled != value->uncompiled || /* a matcher of an unknown type looks like `=` */
+              !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
         entry_kill(st, e);
         e = NULL;
     }

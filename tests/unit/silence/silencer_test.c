@@ -413,6 +413,29 @@ static void a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_
     }
 }
 
+/* A type of matcher that is not known here reads like `=`: the two records seem to have the same matchers. */
+static void a_silence_mutes_only_while_its_latest_record_compiles(void **state)
+{
+    (void)state;
+    struct world w;
+    struct arena a;
+    begin(&w);
+    arena_init(&a, ARENA_NO_LIMIT);
+    struct alert_slot *s = put(&w, 1, 0, 900);
+    for (int i = 0; i < 4; i++) {
+        const bool compiles = i % 2 == 0;
+        struct str record = pb_literal(&a, "{1{1'id' 2{1=%d 2'job' 3'j1'} 4{1=1767226500} 5{1=%d}} 2{1=1767229999}}", compiles ? 0 : 9, i);
+        silence_store_replica(w.silences).merge(w.silences, at(0), record, 1, NULL, NULL);
+        assert_int_equal(silencer_get(w.sl, STR("id")) != NULL, compiles);
+        assert_int_equal(muted(&w, 0, s), compiles);
+        assert_int_equal(muted(&w, 0, put(&w, 6 + 5 * i, 0, 900)), compiles);
+        silence_store_collect(w.silences, at(0));
+        assert_true(gauge_get(&silence_store_stats(w.silences)->matcher_index_size) == compiles);
+    }
+    arena_deinit(&a);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -429,6 +452,7 @@ int main(void)
         cmocka_unit_test(whichever_of_two_expired_silences_is_prolonged_mutes_an_alert_that_knew_neither),
         cmocka_unit_test(an_alert_is_muted_by_any_of_more_silences_than_it_remembers),
         cmocka_unit_test(a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
+        cmocka_unit_test(a_silence_mutes_only_while_its_latest_record_compiles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
