@@ -24,8 +24,6 @@
 #include "base/num.h"
 #include "wire/crc.h"
 
-#include <stdlib.h>
-
 enum { HEAD_BYTES = 9, SEGMENTS_MAX = 100000 };
 
 static const struct str name_prefix = STR_INIT("journal.");
@@ -100,7 +98,7 @@ static bool list_segments(struct journal *j, struct segments *found, struct err 
     struct str rest = buf_view(&names), name;
     size_t capacity = 0;
     *found = (struct segments){ 0 };
-    while (ok && rest.n && str_split(&rest, '\0', &name)) {
+    while (ok && str_split(&rest, '\0', &name)) {
         uint64_t segment;
         if (!segment_of_name(name, &segment))
             continue;
@@ -111,8 +109,7 @@ static bool list_segments(struct journal *j, struct segments *found, struct err 
         MEM_RESERVE(found->numbers, capacity, found->count + 1);
         found->numbers[found->count++] = segment;
     }
-    if (found->count)
-        qsort(found->numbers, found->count, sizeof *found->numbers, compare_segments);
+    mem_sort(found->numbers, found->count, sizeof *found->numbers, compare_segments);
     buf_deinit(&names);
     return ok;
 }
@@ -175,6 +172,7 @@ static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *
     bool ok = own || fs->open(fs, buf_view(&path), FS_READ, &f, err);
     bool mapped = ok && fs->map(fs, f, &map, err);
     ok = mapped && replay_bytes(str_of((const char *)map.p, map.n), replay, arg, stats, &good, err);
+    ASSERT(stats->bytes - bytes_before <= good && good <= map.n);
     stats->lost_bytes += map.n - (stats->bytes - bytes_before);
     if (ok && own && good < map.n)
         ok = fs->truncate(fs, f, good, err);
@@ -266,12 +264,11 @@ static bool add(struct journal *j, bool proposed, uint8_t type, struct str paylo
     size_t frame_bytes = HEAD_BYTES + payload.n;
     if (j->buffered_bytes + frame_bytes > j->options.buffer_bytes_max)
         return err_set(err, ERR_LIMIT, "journal: %zu bytes wait for the disk, no more are taken", j->buffered_bytes);
-    if (j->segment_bytes > 0 && j->segment_bytes + frame_bytes > j->options.segment_bytes_max)
+    if (j->segment_bytes + frame_bytes > j->options.segment_bytes_max)
         journal_rotate(j);
     struct pending *p = pending_tail(j);
     struct buf *out = proposed ? &p->proposed : &p->noted;
     uint32_t crc = crc32c(crc32c(0, &type, 1), payload.p, payload.n);
-    buf_reserve(out, frame_bytes);
     buf_le32(out, u32_from_size(payload.n));
     buf_le32(out, crc);
     buf_byte(out, (char)type);
@@ -279,6 +276,7 @@ static bool add(struct journal *j, bool proposed, uint8_t type, struct str paylo
     p->last = ++j->ticket;
     j->segment_bytes += frame_bytes;
     j->buffered_bytes += frame_bytes;
+    ASSERT(j->buffered_bytes >= p->noted.n + p->proposed.n);
     if (ticket)
         *ticket = j->ticket;
     return true;
@@ -337,10 +335,11 @@ bool journal_take(struct journal *j, struct journal_batch *batch)
     buf_deinit(&j->spare_proposed);
     j->spare_proposed = p.proposed;
     buf_reset(&j->spare_proposed);
-    if (batch->bytes.n == 0) { /* it was withdrawn */
+    if (batch->bytes.n == 0) { /* it was withdrawn, or refused */
         buf_deinit(&batch->bytes);
         return journal_take(j, batch);
     }
+    ASSERT(batch->bytes.n <= j->buffered_bytes);
     j->under_way = true;
     return true;
 }
@@ -369,10 +368,6 @@ static void take_back(struct journal *j, struct journal_batch *batch)
         j->segment++;
     j->segment_used = false;
     j->segment_bytes = all.noted.n + all.proposed.n;
-    if (j->segment_bytes == 0) {
-        pending_deinit(&all);
-        return;
-    }
     struct pending *p = pending_tail(j);
     pending_deinit(p);
     all.segment = j->segment;
@@ -383,6 +378,7 @@ void journal_done(struct journal *j, struct journal_batch *batch)
 {
     ASSERT(j->under_way);
     ASSERT(batch->j == j);
+    ASSERT(batch->written == (atomic_load(&batch->fate) == FATE_WRITTEN));
     j->under_way = false;
     if (batch->written) {
         ASSERT(j->buffered_bytes >= batch->bytes.n);
@@ -402,7 +398,8 @@ void journal_done(struct journal *j, struct journal_batch *batch)
 static bool sync_all(struct journal *j, struct err *err)
 {
     struct fs *fs = j->fs;
-    if (j->file && j->unsynced) {
+    ASSERT(j->file || !j->unsynced); /* J4 */
+    if (j->unsynced) {
         if (!fs->sync(fs, j->file, err)) {
             j->doubtful = j->good_bytes > 0;
             return false;
@@ -445,18 +442,14 @@ static bool create_segment(struct journal *j, struct fs_file **f, struct err *er
         return true;
     if (first.code == ERR_NOT_FOUND) /* somebody removed the folder */
         return fs_mkdir_all(j->fs, buf_view(&j->dir), err) && j->fs->open(j->fs, buf_view(&j->file_path), flags, f, err);
-    *err = first;
-    return false;
+    return err_copy(err, &first);
 }
 
 static bool cut_torn_end(struct journal *j, struct err *err)
 {
-    if (!j->torn)
-        return true;
-    if (!j->fs->truncate(j->fs, j->file, j->good_bytes, err))
-        return false;
-    j->torn = false;
-    return true;
+    ASSERT(j->file || !j->torn); /* J3 */
+    j->torn = j->torn && !j->fs->truncate(j->fs, j->file, j->good_bytes, err);
+    return !j->torn;
 }
 
 /* Makes the segment the open one. The one before is synced first (J4) and left without a torn end (J3). */
@@ -494,6 +487,7 @@ static bool write_bytes(struct journal *j, struct journal_batch *batch, bool syn
         return false;
     if (j->doubtful)
         return err_set(err, ERR_IO, "an earlier sync of this segment failed");
+    ASSERT(j->file_segment == batch->segment && !j->torn); /* J3 */
     j->torn = j->unsynced = true; /* until all of it is there */
     bool ok = fs->write(fs, j->file, j->good_bytes, batch->bytes.p, batch->bytes.n, err) && (!sync || sync_all(j, err)) &&
               decide_written(batch, err);
@@ -514,8 +508,9 @@ bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, st
 {
     ASSERT(batch->j == j);
     ASSERT(!batch->written);
+    ASSERT(batch->bytes.n >= HEAD_BYTES && batch->noted_bytes <= batch->bytes.n);
     if (batch->segment < j->dropped && batch->noted_bytes == batch->bytes.n && decide_written(batch, err)) {
-        batch->written = batch->synced = true; /* a durable snapshot has it */
+        batch->written = true; /* a durable snapshot has it */
         return true;
     }
     if (atomic_load(&batch->fate) == FATE_RECALLED)
@@ -523,7 +518,6 @@ bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, st
     if (!write_bytes(j, batch, sync, err))
         return err_wrap(err, "journal");
     batch->written = true;
-    batch->synced = sync;
     return true;
 }
 

@@ -85,7 +85,7 @@ struct journal_batch {
     atomic_int fate;      /* whoever is first, journal_write() or journal_recall(), decides */
     uint64_t segment;     /* they go to */
     uint64_t last;        /* ticket of the last record in it */
-    bool written, synced; /* by journal_write */
+    bool written;         /* by journal_write */
 };
 /* Everything that is buffered for one segment; false if there is nothing or a batch is under way. */
 bool journal_take(struct journal *j, struct journal_batch *batch);

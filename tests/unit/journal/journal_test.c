@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/rng.h"
 #include "journal/journal.h"
@@ -11,6 +12,7 @@
 #include "lib/memfs.h"
 
 #include <pthread.h>
+#include <stdio.h>
 
 /* What a replay saw: "type:payload," each. */
 static bool collect(void *arg, uint8_t type, struct str payload, struct err *err)
@@ -117,7 +119,7 @@ static void tickets_say_what_is_on_disk(void **state)
     assert_false(journal_take(j, &second)); /* one at a time */
     assert_true(journal_append(j, 1, STR("c"), &c, &err));
     assert_true(journal_write(j, &batch, true, &err));
-    assert_true(batch.written && batch.synced);
+    assert_true(batch.written);
     journal_done(j, &batch);
     assert_true(journal_take(j, &second));
     assert_true(second.last == c && journal_last_ticket(j) == c);
@@ -269,6 +271,9 @@ static void bounds_are_refused_and_lifted_by_writing(void **state)
     char *large = mem_alloc(JOURNAL_RECORD_BYTES_MAX + 1u);
     assert_false(journal_append(j, 1, str_of(large, JOURNAL_RECORD_BYTES_MAX + 1u), NULL, &err));
     assert_int_equal(err.code, ERR_LIMIT);
+    assert_string_equal(err.text, "journal: record of 67108865 bytes is larger than 67108864");
+    assert_false(journal_append(j, 1, str_of(large, JOURNAL_RECORD_BYTES_MAX), NULL, &err));
+    assert_string_equal(err.text, "journal: 19 bytes wait for the disk, no more are taken");
     mem_free(large);
     journal_close(j);
     buf_deinit(&seen);
@@ -474,6 +479,7 @@ static void an_objection_of_the_replay_fails_the_open(void **state)
     journal_close(j);
     assert_false(journal_open(&j, memfs_fs(m), STR("data"), NULL, refuse_two, NULL, &stats, &err));
     assert_null(j);
+    assert_true(stats.records == 1 && stats.segments == 0);
     assert_string_equal(err.text, "journal segment data/journal.0: no such type");
     check_replay(m, "1:a,2:b,");
     buf_deinit(&seen);
@@ -506,7 +512,7 @@ static void a_warm_journal_allocates_nothing(void **state)
         struct journal_batch batch;
         uint64_t before = alloc_count();
         for (int i = 0; i < 50; i++)
-            append(j, 1, "some payload of a record");
+            assert_true((i % 2 ? journal_append : journal_propose)(j, 1, STR("some payload of a record"), NULL, &err));
         assert_true(journal_take(j, &batch));
         owners = alloc_count() - before;
         assert_true(journal_write(j, &batch, false, &err));
@@ -814,7 +820,7 @@ static void failures_use_up_no_further_segments_and_keep_the_last_ticket(void **
     assert_true(journal_recall(&batch) && journal_recall(&batch));
     journal_done(j, &batch);
     assert_true(journal_take(j, &batch) && batch.segment == 1 && batch.last == 6);
-    assert_true(journal_write(j, &batch, false, &err) && !batch.synced);
+    assert_true(journal_write(j, &batch, false, &err));
     journal_done(j, &batch);
     journal_close(j);
     check_replay(*state, "1:a,1:b,1:c,");
@@ -968,6 +974,10 @@ static void each_failure_of_the_disk_is_told_and_mended_by_the_next_write(void *
         { "go", "O", " LO!OMS=1/0/7" },
         { "go", "OO", " LO!O!=0/0/0(journal segment data/journal.0: no)" },
         { "go", "M", " LOM!=0/0/0(journal segment data/journal.0: no)" },
+        { "go", "S", " LOMTS!=1/0/7" },
+        { "owrwdw", "", "L=0/0/0 D0WSD 1 1WSD LRR 2WSD" },
+        { "owrww", "1", "L=0/0/0 D0WSD 1 1!(journal: no) 1WSD" },
+        { "owd", "", "L=0/0/0 D0WSD LR" },
         { "go", "T", " LOMT!=0/0/7(journal segment data/journal.0: no)" },
     };
     (void)state;
@@ -1011,6 +1021,73 @@ static void a_start_refuses_more_than_100000_segments(void **state)
     assert_string_equal(err.text, "more than 100000 segments");
 }
 
+static void what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals(void **state)
+{
+    for (uint64_t room = 29; room <= 30; room++) {
+        struct journal *j = open_plain(*state, (struct journal_options){ .segment_bytes_max = room }, NULL);
+        const uint64_t first = journal_rotate(j);
+        struct journal_batch batch;
+        struct err err;
+        append(j, 1, "a");
+        assert_true(journal_propose(j, 2, STR(""), NULL, &err));
+        assert_true(journal_take(j, &batch) && journal_recall(&batch));
+        assert_true(journal_propose(j, 2, STR("b"), NULL, &err));
+        const uint64_t ops = memfs_ops(*state);
+        assert_false(journal_write(j, &batch, true, &err));
+        assert_int_equal(memfs_ops(*state), ops); /* what is recalled in time costs the disk nothing */
+        journal_done(j, &batch);
+        append(j, 1, "c");
+        assert_int_equal(journal_rotate(j), first + (room == 30 ? 1 : 2));
+        flush_ok(j, true);
+        journal_close(j);
+    }
+    check_replay(*state, "1:a,2:b,1:c,1:a,1:c,2:b,");
+}
+
+static void proposals_are_withdrawn_from_every_segment_that_waits(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    struct err err;
+    for (int i = 0; i < 3; i++) {
+        assert_true(journal_propose(j, 2, STR("x"), NULL, &err));
+        journal_rotate(j);
+    }
+    append(j, 1, "a");
+    journal_withdraw(j);
+    assert_int_equal(journal_buffered_bytes(j), 10);
+    flush_ok(j, true);
+    assert_true(journal_propose(j, 2, STR("never taken"), NULL, &err));
+    journal_close(j);
+    check_replay(*state, "1:a,");
+}
+
+static void a_later_drop_of_less_brings_no_segment_back(void **state)
+{
+    struct journal *j = open_plain(*state, (struct journal_options){ 0 }, NULL);
+    struct err err;
+    append(j, 1, "in the snapshot");
+    assert_true(journal_drop(j, journal_rotate(j), &err) && journal_drop(j, 0, &err));
+    flush_ok(j, true);
+    journal_close(j);
+    check_replay(*state, "");
+}
+
+static void a_segment_that_cannot_be_synced_at_a_start_is_told_of(void **state)
+{
+    FILE *log = tmpfile();
+    char text[512] = { 0 };
+    memfs_put(*state, STR("data/journal.0"), STR_EMPTY);
+    memfs_put(*state, STR("data/journal.1"), STR_EMPTY);
+    memfs_set_faults(*state, &(struct memfs_faults){ .fail_sync_at = 2 });
+    log_set_fd(fileno(log));
+    check_replay(*state, "");
+    log_set_fd(2);
+    rewind(log);
+    assert_true(fread(text, 1, sizeof text - 1, log) > 0 && fclose(log) == 0);
+    assert_non_null(strstr(text, "msg=\"A segment of the journal cannot be synced\" file=data/journal.1 err=\"sync: input/output error\"\n"));
+    assert_null(strstr(text, "journal.0"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1045,6 +1122,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_dropped_segment_is_let_go_unsynced, setup, teardown),
         cmocka_unit_test(each_failure_of_the_disk_is_told_and_mended_by_the_next_write),
         cmocka_unit_test(a_start_refuses_more_than_100000_segments),
+        cmocka_unit_test_setup_teardown(what_comes_back_from_a_failure_fills_its_segment_and_keeps_later_proposals, setup, teardown),
+        cmocka_unit_test_setup_teardown(proposals_are_withdrawn_from_every_segment_that_waits, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_later_drop_of_less_brings_no_segment_back, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_cannot_be_synced_at_a_start_is_told_of, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
