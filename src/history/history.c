@@ -62,7 +62,9 @@ struct history_view {
 
 static void block_release(struct block *b)
 {
-    if (atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel) == 1)
+    unsigned before = atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel);
+    ASSERT(before > 0);
+    if (before == 1)
         mem_free(b);
 }
 
@@ -91,9 +93,8 @@ void history_free(struct history *h)
 
 void history_list_add(struct buf *list, fingerprint fp, bool resolved)
 {
-    char item[ITEM_BYTES] = { [ITEM_BYTES - 1] = (char)resolved };
-    put_be64(item, fp);
-    buf_str(list, str_of(item, sizeof item));
+    buf_be64(list, fp);
+    buf_byte(list, (char)resolved);
 }
 
 size_t history_list_count(const struct history_event *e)
@@ -132,14 +133,14 @@ enum history_part history_part_of(const struct history_event *e, fingerprint fp)
 
 static void put_text(struct buf *b, struct str s)
 {
-    size_t room = b->n < EVENT_MAX ? EVENT_MAX - b->n : 0;
-    s = str_sub(s, 0, s.n < room ? s.n : room);
+    s = str_sub(s, 0, b->n < EVENT_MAX ? EVENT_MAX - b->n : 0);
     uvarint_write(b, s.n);
     buf_str(b, s);
 }
 
 static void encode(struct buf *b, const struct history_event *e)
 {
+    ASSERT(e->kind < HISTORY_KINDS); /* or decode() would refuse it */
     uvarint_write(b, (uint64_t)e->kind);
     varint_write(b, e->at);
     uvarint_write(b, e->count);
@@ -163,6 +164,7 @@ static void encode(struct buf *b, const struct history_event *e)
 
 static void drop_oldest(struct history *h)
 {
+    ASSERT(h->count > 0);
     block_release(h->blocks[0]);
     memmove(h->blocks, h->blocks + 1, --h->count * sizeof *h->blocks);
 }
@@ -190,6 +192,7 @@ static struct block *room_for(struct history *h, size_t n)
 static void append(struct history *h, wall_ms at, struct str event)
 {
     struct block *b = room_for(h, event.n + 4);
+    ASSERT(b == h->blocks[h->count - 1] && b->used + event.n + 4 <= BLOCK_BYTES); /* B1 */
     memcpy(b->bytes + b->used, event.p, event.n);
     put_be32(b->bytes + b->used + event.n, u32_from_size(event.n));
     b->used += event.n + 4;
@@ -201,6 +204,7 @@ static void append(struct history *h, wall_ms at, struct str event)
 /* B4. Changes leave half of the credit to the groups. */
 static bool may_afford(struct history *h, enum history_kind kind, size_t bytes)
 {
+    ASSERT(h->credit <= CREDIT_MAX); /* B4 */
     if (kind != HISTORY_CHANGED && kind != HISTORY_DUE)
         h->credit = h->credit + bytes / 3 < CREDIT_MAX ? h->credit + bytes / 3 : CREDIT_MAX;
     else if (h->credit >= bytes + (kind == HISTORY_CHANGED ? CREDIT_MAX / 2 : 0))
@@ -214,9 +218,7 @@ void history_add(struct history *h, const struct history_event *e)
 {
     buf_reset(&h->scratch);
     encode(&h->scratch, e);
-    if (h->scratch.n + 4 > BLOCK_BYTES) /* labels that are mostly names */
-        return;
-    if (!may_afford(h, e->kind, h->scratch.n + 4))
+    if (h->scratch.n + 4 > BLOCK_BYTES || !may_afford(h, e->kind, h->scratch.n + 4)) /* too long: labels that are mostly names */
         return;
     append(h, e->at, buf_view(&h->scratch));
     uvarint_write(&h->news, h->scratch.n);
@@ -231,6 +233,7 @@ enum history_kind history_last_of(const struct history *h, fingerprint fp)
 
 static void set_last(struct history *h, fingerprint fp, enum history_kind kind)
 {
+    ASSERT(kind == HISTORY_FIRING || kind == HISTORY_MUTED || kind == HISTORY_RESOLVED);
     union life life = { .word = map64_get(&h->firing, fp) };
     life.last = (uint8_t)(kind + 1);
     if (kind == HISTORY_RESOLVED)
@@ -251,6 +254,7 @@ void history_add_alert(struct history *h, fingerprint fp, const struct history_e
 bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash)
 {
     union life life = { .word = map64_get(&h->firing, fp) };
+    ASSERT(life.versions <= VERSIONS_MAX);
     if (!life.last || life.versions == VERSIONS_MAX || (life.versions && life.annotations == (uint32_t)hash))
         return false;
     life.versions++;
@@ -312,6 +316,7 @@ static size_t list_entries(const struct block *b, struct entry *out, uint32_t or
     size_t n = 0;
     for (size_t at = b->used; at; n++) {
         uint32_t size = get_be32(b->bytes + at - 4);
+        ASSERT(n < b->events && size + 4 <= at);
         at -= size + 4;
         struct str s = str_of((const char *)b->bytes + at, size);
         uint64_t kind;
@@ -335,6 +340,7 @@ static void put_in_order(struct history *h, wall_ms from)
         old[i] = h->blocks[first + i];
         n += list_entries(old[i], v + n, UINT32_MAX - (uint32_t)n);
     }
+    ASSERT(n == events);
     qsort(v, n, sizeof *v, by_time);
     h->count = first;
     for (size_t i = 0; i < n; i++)
@@ -353,7 +359,7 @@ size_t history_restore(struct history *h, struct str bytes)
     struct history_event e;
     struct str one;
     arena_init(&a, ARENA_NO_LIMIT);
-    while (bytes.n && uvarint_take_str(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
+    while (uvarint_take_str(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
         late = e.at < h->newest - LATE_MS && e.at < late ? e.at : late;
         append(h, e.at, one);
         if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED) {
@@ -397,7 +403,7 @@ void history_hear(struct history *h, wall_ms now, struct str bytes)
     struct str one;
     wall_ms late = INT64_MAX, last = 0;
     arena_init(&a, ARENA_NO_LIMIT);
-    while (bytes.n && uvarint_take_str(&bytes, &one) && one.n <= EVENT_MAX && decode(one, &a, &e)) {
+    while (uvarint_take_str(&bytes, &one) && one.n <= EVENT_MAX && decode(one, &a, &e)) {
         e.at = e.at < now ? e.at : now;
         if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_OVER && e.node.n && e.at > 0 && is_news(h, one)) {
             bool disorder = e.at < last || e.at < h->newest - LATE_MS;
@@ -458,6 +464,7 @@ struct history_view *history_view(struct history *h)
         atomic_fetch_add_explicit(&v->blocks[i]->refs, 1, memory_order_relaxed);
     }
     v->at = h->count ? h->blocks[h->count - 1]->used : 0;
+    ASSERT((v->at > 0) == (v->count > 0)); /* no block is empty */
     return v;
 }
 

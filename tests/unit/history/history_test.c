@@ -560,6 +560,88 @@ static void questions_look_at_twenty_thousand_events_and_answers_have_256_kib(vo
     end(&w);
 }
 
+/* A notification of b whose encoding has so many bytes: what a text cannot fill, labels without names do. */
+static void write_sized(struct world *w, int n, size_t bytes)
+{
+    static struct label many[BLOCK_BYTES / 2];
+    const bool large = bytes > 70000;
+    history_write(&w->bytes, &(struct history_event){ .kind = HISTORY_SENT, .at = 1, .count = (uint64_t)n, .node = STR("b"),
+                                                      .labels = { many, large ? 60000 : 0 },
+                                                      .text = arena_printf(&w->arena, "%*s", (int)bytes - (large ? 120012 : 12), "") });
+}
+
+static void a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    write_sized(&w, 1, BLOCK_BYTES - 4);
+    const size_t first = w.bytes.n;
+    write_sized(&w, 2, BLOCK_BYTES - 3);
+    assert_true(first == 3 + BLOCK_BYTES - 4 && history_restore(w.h, buf_view(&w.bytes)) == first);
+    buf_reset(&w.bytes);
+    write_sized(&w, 3, 65536);
+    write_sized(&w, 4, 65537);
+    assert_int_equal(w.bytes.n, 3 + 65536 + 3 + 65537);
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_string_equal(order(&w), "13");
+    assert_int_equal(history_restore(w.h, STR("\x10\0\0\0\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x7f")), 0); /* so many labels */
+    end(&w);
+    history_free(NULL);
+}
+
+static void the_last_4096_events_that_were_heard_are_no_news(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 0);
+    for (int n = 0; n <= 4096; n++)
+        write_one(&w, HISTORY_SENT, 1, n, "b");
+    write_one(&w, HISTORY_SENT, 1, 1, "b");
+    write_one(&w, HISTORY_SENT, 1, 4095, "b");
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_int_equal(newest(&w).count, 4096);
+    buf_reset(&w.bytes);
+    write_one(&w, HISTORY_SENT, 1, 4096, "b");
+    write_one(&w, HISTORY_SENT, 1, 0, "b");
+    history_hear(w.h, 5, buf_view(&w.bytes));
+    assert_int_equal(newest(&w).count, 0);
+    end(&w);
+}
+
+static void order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times(void **state)
+{
+    (void)state;
+    for (int heard = 0; heard < 2; heard++) {
+        struct world w;
+        begin(&w, 0);
+        for (int n = 1; n <= 6; n++)
+            add_sized(&w, HISTORY_SENT, n, BLOCK_BYTES / 2);
+        history_add(w.h, &(struct history_event){ .at = 100000, .count = 7 });
+        history_add(w.h, &(struct history_event){ .at = 99999, .count = 8 });
+        write_one(&w, HISTORY_SENT, 99998, 9, "b");
+        write_one(&w, HISTORY_SENT, 99998, 9, "c");
+        history_hear(w.h, 200000, buf_view(&w.bytes));
+        assert_string_equal(order(&w), "1234567899");
+        buf_reset(&w.bytes);
+        write_one(&w, HISTORY_SENT, 1, 0, "b");
+        write_one(&w, HISTORY_SENT, 5, 0, "b");
+        if (heard)
+            history_hear(w.h, 200000, buf_view(&w.bytes));
+        else
+            history_restore(w.h, buf_view(&w.bytes));
+        assert_string_equal(order(&w), "102345069987");
+        end(&w);
+    }
+}
+
+static void an_event_happened_its_seconds_before_unless_that_is_before_1970(void **state)
+{
+    (void)state;
+    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1.5 }), 3500);
+    assert_int_equal(history_happened_at(&(struct history_event){ .at = 5000, .seconds = 1e18 }), 5000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -582,6 +664,10 @@ int main(void)
         cmocka_unit_test(only_notifications_and_silences_are_taken_from_other_replicas_and_each_once),
         cmocka_unit_test(a_replica_tells_its_own_events_after_a_time_also_behind_late_ones),
         cmocka_unit_test(questions_look_at_twenty_thousand_events_and_answers_have_256_kib),
+        cmocka_unit_test(a_file_has_events_of_a_block_at_most_and_a_peer_of_64_kib),
+        cmocka_unit_test(the_last_4096_events_that_were_heard_are_no_news),
+        cmocka_unit_test(order_is_made_from_the_earliest_that_is_late_and_not_for_equal_times),
+        cmocka_unit_test(an_event_happened_its_seconds_before_unless_that_is_before_1970),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
