@@ -48,6 +48,7 @@ bool claim_batch_add(struct claim_batch *b, const struct claim_message *m)
         write_time(&b->bytes, m->seen);
     else if (m->kind == CLAIM_BUSY)
         uvarint_write(&b->bytes, m->wait_ms);
+    ASSERT(b->bytes.n <= CLAIM_BYTES_MAX); /* or no peer would read it */
     return true;
 }
 
@@ -59,7 +60,6 @@ void claim_batch_reset(struct claim_batch *b)
 void claim_batch_deinit(struct claim_batch *b)
 {
     buf_deinit(&b->bytes);
-    *b = (struct claim_batch){ 0 };
 }
 
 /* ---- Reading ---- */
@@ -85,12 +85,9 @@ static bool take_time(struct str *rest, struct wire_time *t)
 
 void claim_reader_init(struct claim_reader *r, struct str bytes)
 {
-    *r = (struct claim_reader){ .rest = bytes, .holder = STR_EMPTY };
-    r->failed = bytes.n == 0 || bytes.n > CLAIM_BYTES_MAX || bytes.p[0] != VERSION;
-    if (r->failed)
-        return;
-    r->rest = str_from(bytes, 1);
-    r->failed = !uvarint_take_str(&r->rest, &r->holder) || r->holder.n == 0 || r->holder.n > CLAIM_NAME_MAX;
+    *r = (struct claim_reader){ .rest = str_from(bytes, 1), .holder = STR_EMPTY };
+    r->failed = bytes.n == 0 || bytes.n > CLAIM_BYTES_MAX || bytes.p[0] != VERSION ||
+                !uvarint_take_str(&r->rest, &r->holder) || r->holder.n == 0 || r->holder.n > CLAIM_NAME_MAX;
 }
 
 static bool take_more(struct claim_reader *r, struct claim_message *m)

@@ -33,7 +33,9 @@ struct claims *claims_new(void)
 
 static void unlink_claim(struct claims *c, struct claim *k)
 {
+    ASSERT((k->older ? k->older->newer : c->oldest) == k); /* C1 */
     *(k->older ? &k->older->newer : &c->oldest) = k->newer;
+    ASSERT((k->newer ? k->newer->older : c->newest) == k);
     *(k->newer ? &k->newer->older : &c->newest) = k->older;
 }
 
@@ -51,6 +53,7 @@ void claims_free(struct claims *c)
         return;
     while (c->oldest)
         drop(c, c->oldest);
+    ASSERT(c->by_key.count == 0); /* C1 */
     map64_deinit(&c->by_key);
     mem_free(c);
 }
@@ -79,6 +82,7 @@ static struct claim *touch(struct claims *c, mono_ms now, uint64_t key)
         k->key = key;
         map64_put(&c->by_key, key, k);
     }
+    ASSERT(c->by_key.count <= CLAIMS_MAX);
     k->touched = now;
     k->newer = NULL;
     k->older = c->newest;

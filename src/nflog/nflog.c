@@ -58,6 +58,7 @@ static const size_t GOSSIP_BYTES_MAX = 700; /* what peers pass on: half a packet
 struct parsed {
     struct nflog_entry entry; /* without lists */
     struct str body;          /* the Entry message */
+    bool has_entry, has_receiver;
 };
 
 static bool parse_receiver(struct str message, struct nflog_receiver *r)
@@ -112,20 +113,18 @@ static bool parse_data(struct str message, struct nflog_value *v)
 
 static bool list_valid(const struct pb_field *f)
 {
-    if (f->type == PB_VARINT)
-        return true;
-    bool failed = false;
     uint64_t v;
     struct str packed = f->bytes;
-    while (f->type == PB_LEN && pb_packed_varint(&packed, &v, &failed))
+    while (f->type == PB_LEN && uvarint_take(&packed, &v))
         continue;
-    return f->type == PB_LEN && !failed;
+    return f->type == PB_VARINT || (f->type == PB_LEN && packed.n == 0);
 }
 
 /* Walks the Entry once, checking all that query() will read. */
-static bool parse_body(struct str body, struct nflog_entry *e, bool *has_receiver)
+static bool parse_body(struct parsed *p)
 {
-    struct pb_reader r = { .rest = body };
+    struct nflog_entry *e = &p->entry;
+    struct pb_reader r = { .rest = p->body };
     struct pb_field f;
     size_t data_count = 0;
     bool ok = true;
@@ -134,7 +133,7 @@ static bool parse_body(struct str body, struct nflog_entry *e, bool *has_receive
         if (f.number == 1 && f.type == PB_LEN) {
             e->group_key = f.bytes;
         } else if (f.number == 2 && f.type == PB_LEN) {
-            *has_receiver = true;
+            p->has_receiver = true;
             ok = parse_receiver(f.bytes, &e->receiver);
         } else if (f.number == 5 && f.type == PB_LEN) {
             ok = pb_read_time(f.bytes, &e->timestamp);
@@ -149,26 +148,22 @@ static bool parse_body(struct str body, struct nflog_entry *e, bool *has_receive
 
 static bool parse_record(struct str record, struct parsed *p, struct err *err)
 {
-    struct pb_reader r;
+    struct pb_reader r = { .rest = record };
     struct pb_field f;
-    *p = (struct parsed){ .entry.group_key = STR_EMPTY };
-    bool has_entry = false, has_receiver = false, ok = true;
-    pb_reader_init(&r, record);
+    *p = (struct parsed){ 0 };
+    bool ok = true;
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1 && f.type == PB_LEN) {
-            has_entry = true;
-            has_receiver = false;
-            p->body = f.bytes;
-            p->entry = (struct nflog_entry){ .group_key = STR_EMPTY, .expires_at = p->entry.expires_at };
-            ok = parse_body(f.bytes, &p->entry, &has_receiver);
+            *p = (struct parsed){ { .group_key = STR_EMPTY, .expires_at = p->entry.expires_at }, f.bytes, .has_entry = true };
+            ok = parse_body(p);
         } else if (f.number == 2 && f.type == PB_LEN) {
             ok = pb_read_time(f.bytes, &p->entry.expires_at);
         }
     }
     if (!ok || r.failed)
         return err_set(err, ERR_CORRUPT, "notification log entry: damaged message");
-    if (!has_entry || !has_receiver)
-        return err_set(err, ERR_CORRUPT, "notification log entry without %s", has_entry ? "receiver" : "entry");
+    if (!p->has_receiver)
+        return err_set(err, ERR_CORRUPT, "notification log entry without %s", p->has_entry ? "receiver" : "entry");
     return true;
 }
 
@@ -178,16 +173,16 @@ static size_t walk_list(struct str body, uint32_t number, uint64_t *into)
     struct pb_reader r = { .rest = body };
     struct pb_field f;
     size_t n = 0;
-    bool failed = false;
     while (pb_next(&r, &f)) {
         if (f.number != number)
             continue;
         if (f.type == PB_VARINT && into)
             into[n] = f.value;
         n += f.type == PB_VARINT;
-        while (f.type == PB_LEN && pb_packed_varint(&f.bytes, into ? &into[n] : &f.value, &failed))
+        while (f.type == PB_LEN && uvarint_take(&f.bytes, into ? &into[n] : &f.value))
             n++;
     }
+    ASSERT(!r.failed); /* parse_body() has walked it */
     return n;
 }
 
@@ -323,6 +318,7 @@ void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), 
 
 static size_t take_place(struct nflog *l)
 {
+    ASSERT(l->free_count == 0 || !l->places[l->free[l->free_count - 1]]); /* N1 */
     if (l->free_count)
         return l->free[--l->free_count];
     MEM_RESERVE(l->places, l->places_capacity, l->places_count + 1);
@@ -331,7 +327,8 @@ static size_t take_place(struct nflog *l)
 
 static void remove_place(struct nflog *l, struct place *p)
 {
-    map_remove(&l->by_key, p->key);
+    const struct place *keyed = map_remove(&l->by_key, p->key);
+    ASSERT(keyed == p && l->places[p->at] == p); /* N1, N2 */
     if (map64_get(&l->by_claim, claim_key(p->key)) == p)
         map64_remove(&l->by_claim, claim_key(p->key));
     l->places[p->at] = NULL;
@@ -354,6 +351,7 @@ static void put(struct nflog *l, struct str key, struct str record, struct wire_
     p->expires_at = expires_at;
     struct place *before = map_put(&l->by_key, p->key, p);
     ASSERT(!before || l->places[before->at] == before); /* N1 */
+    ASSERT(!before || wire_time_cmp(before->timestamp, timestamp) < 0); /* or peers would keep the other */
     p->at = before ? before->at : take_place(l);
     l->places[p->at] = p;
     ASSERT(l->by_key.count + l->free_count == l->places_count); /* N2 */
@@ -520,5 +518,6 @@ bool nflog_load(struct nflog *l, struct str bytes, struct err *err)
     struct str record;
     while (pb_delimited(&bytes, &record, &failed))
         merge_record(l, record, true, WIRE_TIME_ZERO);
+    ASSERT(!failed); /* check() */
     return true;
 }

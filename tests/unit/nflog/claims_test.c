@@ -133,6 +133,40 @@ static void a_failure_is_remembered_with_its_question_for_a_minute_after_the_las
     claims_free(c);
 }
 
+static void the_claim_that_was_touched_last_goes_last(void **state)
+{
+    (void)state;
+    static const uint64_t touched[] = { 1, 2, 3, 4, 2, 2, 1, 4 };
+    static const uint64_t going[] = { 3, 2, 1, 4 };
+    struct claims *c = claims_new();
+    for (size_t i = 0; i < ARRAY_LEN(touched); i++)
+        claims_failed(c, mono_add(start, (int64_t)i), touched[i], STR("a"), 0);
+    for (size_t i = 0; i < ARRAY_LEN(going); i++) {
+        assert_true(claims_offered(c, start, going[i], INT64_MAX));
+        claims_failed(c, mono_add(start, CLAIM_BOUND_MS + 4 + (int64_t)i), KEY, STR("a"), 0);
+        assert_false(claims_offered(c, start, going[i], INT64_MAX));
+    }
+    claims_free(c);
+    claims_free(NULL);
+}
+
+static void a_loan_is_no_offer_and_outlasts_a_failure_of_an_earlier_question_only(void **state)
+{
+    (void)state;
+    struct claims *c = claims_new();
+    claims_logged(c, KEY, (struct wire_time){ 100, 0 });
+    assert_true(lend(c, start, "b", 5));
+    assert_false(claims_offered(c, start, KEY, 7500));
+    claims_failed(c, start, KEY, STR("b"), 7);
+    assert_false(lend(c, start, "b", 7));
+    claims_logged(c, KEY, (struct wire_time){ 100, 0 }); /* nobody has the turn: all is over */
+    assert_true(lend(c, start, "b", 7));
+    claims_failed(c, start, KEY, STR("b"), 7);
+    claims_taken(c, start, &(struct claim_message){ .key = KEY, .holder = STR("c"), .wait_ms = 10 });
+    assert_false(lend(c, start, "b", 8));
+    claims_free(c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -143,6 +177,8 @@ int main(void)
         cmocka_unit_test(claims_are_bounded_and_forgotten),
         cmocka_unit_test(who_is_at_it_unasked_has_the_turn_until_any_failure_of_its_own_or_any_entry),
         cmocka_unit_test(a_failure_is_remembered_with_its_question_for_a_minute_after_the_last_word),
+        cmocka_unit_test(the_claim_that_was_touched_last_goes_last),
+        cmocka_unit_test(a_loan_is_no_offer_and_outlasts_a_failure_of_an_earlier_question_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

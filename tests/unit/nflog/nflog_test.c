@@ -454,6 +454,37 @@ static void an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_b
     nflog_free(peer);
 }
 
+static void every_query_is_timed_in_upstreams_buckets(void **state)
+{
+    (void)state;
+    struct world w;
+    struct nflog_entry e;
+    uint64_t timed = 0;
+    begin(&w);
+    nflog_log(w.l, at(0), &(struct nflog_entry){ 0 }, 0, &w.bytes);
+    assert_true(nflog_query(w.l, &w.arena, STR("://0"), &e) && !nflog_query(w.l, &w.arena, STR("other"), &e));
+    const struct histogram *h = &nflog_stats(w.l)->query_duration;
+    for (size_t i = 0; i <= h->bounds_count; i++)
+        timed += h->buckets[i];
+    assert_true(timed == 2 && h->bounds[0] == .005);
+    end(&w);
+    nflog_free(NULL);
+}
+
+static void places_that_come_free_are_all_used_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    for (uint32_t round = 0; round < 3; round++) {
+        for (uint32_t i = 0; i < 20; i++)
+            nflog_log(w.l, at(0), &(struct nflog_entry){ .receiver.idx = 20 * round + i }, 0, &w.bytes);
+        assert_false(nflog_gc(w.l, at(100), &(size_t){ 0 }, 20));
+        assert_int_equal(nflog_count(w.l), 0);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -471,6 +502,8 @@ int main(void)
         cmocka_unit_test(a_peers_entry_is_news_until_it_runs_out_and_a_loaded_one_wakes_nobody),
         cmocka_unit_test(entries_keep_their_places_and_walks_their_slices),
         cmocka_unit_test(an_entry_of_a_receiver_whose_name_is_not_utf8_can_be_read_here_and_by_peers),
+        cmocka_unit_test(every_query_is_timed_in_upstreams_buckets),
+        cmocka_unit_test(places_that_come_free_are_all_used_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
