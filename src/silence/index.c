@@ -30,20 +30,11 @@ size_t silence_matcher_values(const struct matcher *m, const struct str **values
     return n <= LITERALS_MAX ? n : 0;
 }
 
-static void list_free(struct index_list *l)
-{
-    mem_free(l->v);
-    mem_free(l);
-}
-
 void silence_index_deinit(struct index *x)
 {
-    struct index_list *l;
-    for (size_t i = 0; (l = map64_next(&x->lists, &i)) != NULL;)
-        list_free(l);
+    ASSERT(x->lists.count == 0 && x->rest.n == 0); /* X3 */
     map64_deinit(&x->lists);
     mem_free(x->rest.v);
-    *x = (struct index){ 0 };
 }
 
 static void list_add(struct index_list *l, struct entry *e, size_t set, size_t spot)
@@ -59,6 +50,7 @@ static void list_add(struct index_list *l, struct entry *e, size_t set, size_t s
 /* The last one takes the place that comes free. */
 static void list_remove(struct index_list *l, size_t at)
 {
+    ASSERT(at < l->n); /* X4 */
     struct index_ref last = l->v[--l->n];
     l->v[at] = last;
     last.entry->spots[last.spot].at = at;
@@ -97,10 +89,8 @@ static struct index_list *list_get(struct index *x, uint64_t key)
 
 void silence_index_add(struct index *x, struct entry *e)
 {
-    if (e->indexed || e->value->inert)
+    if (e->spots_count || e->value->inert)
         return;
-    ASSERT(e->spots_count == 0); /* X1 */
-    e->indexed = true;
     for (size_t set = 0; set < e->value->sets_count; set++) {
         const struct matcher *m = best_matcher(x, &e->value->sets[set]);
         const struct str *values;
@@ -109,6 +99,7 @@ void silence_index_add(struct index *x, struct entry *e)
         for (size_t i = 0; i < n; i++)
             list_add(m ? list_get(x, key_of(m->name, values[i])) : &x->rest, e, set, e->spots_count++);
     }
+    ASSERT(e->spots_count >= e->value->sets_count && e->spots_count > 0); /* X1 */
 }
 
 void silence_index_remove(struct index *x, struct entry *e)
@@ -119,13 +110,13 @@ void silence_index_remove(struct index *x, struct entry *e)
         list_remove(l, e->spots[i].at);
         if (l->n == 0 && l != &x->rest) {
             map64_remove(&x->lists, l->key);
-            list_free(l);
+            mem_free(l->v);
+            mem_free(l);
         }
     }
     mem_free(e->spots);
     e->spots = NULL;
     e->spots_count = 0;
-    e->indexed = false;
 }
 
 static size_t match_list(const struct index_list *l, struct labels ls, void (*visit)(void *arg, struct entry *e),

@@ -43,6 +43,15 @@ static bool is_message(const struct pb_field *f, uint32_t number)
     return f->number == number && f->type == PB_LEN;
 }
 
+static struct str last_text(struct str message, uint32_t number)
+{
+    struct pb_reader r = { .rest = message };
+    struct str text = STR_EMPTY;
+    while (pb_next_bytes(&r, number, &text))
+        continue;
+    return text;
+}
+
 /* Matchers, annotations and comments have two texts: in field `first` and in the next. */
 static bool check_texts(struct str message, uint32_t first)
 {
@@ -106,11 +115,10 @@ static bool survey_field(struct survey *s, const struct pb_field *f)
 
 static bool survey_record(struct str record, struct survey *s)
 {
-    struct pb_reader r, inner;
+    struct pb_reader r = { .rest = record };
     struct pb_field f;
     *s = (struct survey){ .id = STR_EMPTY, .created_by = STR_EMPTY, .comment = STR_EMPTY };
     bool ok = true;
-    pb_reader_init(&r, record);
     while (ok && pb_next(&r, &f)) {
         if (is_message(&f, MESH_EXPIRES)) {
             ok = pb_read_time(f.bytes, &s->expires_at);
@@ -118,7 +126,7 @@ static bool survey_record(struct str record, struct survey *s)
             ok = !s->has_silence; /* a record has one */
             s->has_silence = true;
             s->silence = f.bytes;
-            pb_reader_init(&inner, f.bytes);
+            struct pb_reader inner = { .rest = f.bytes };
             while (ok && pb_next(&inner, &f))
                 ok = survey_field(s, &f);
             ok = ok && !inner.failed;
@@ -172,6 +180,7 @@ static void copy_unknown(struct buf *out, struct str message, uint32_t known)
     while (pb_next(&r, &f))
         if (f.number > SIL_SETS || !(known >> f.number & 1))
             copy_field(out, &f);
+    ASSERT(!r.failed); /* R2 */
 }
 
 static void write_text(struct buf *out, uint32_t number, struct str s)
@@ -195,8 +204,6 @@ static void write_matchers(struct buf *out, uint32_t number, const struct matche
 
 void silence_record_write(struct buf *out, const struct silence_parts *p)
 {
-    struct survey base = { .silence = STR_EMPTY };
-    bool has_base = p->base.n && survey_record(p->base, &base);
     size_t silence = pb_begin(out, MESH_SILENCE);
     write_text(out, SIL_ID, p->id);
     if (p->sets_count)
@@ -212,53 +219,31 @@ void silence_record_write(struct buf *out, const struct silence_parts *p)
         write_matchers(out, 1, &p->sets[i]);
         pb_end(out, set);
     }
-    if (has_base)
-        copy_unknown(out, base.silence, SIL_KNOWN);
+    copy_unknown(out, last_text(p->base, MESH_SILENCE), SIL_KNOWN);
     pb_end(out, silence);
     pb_write_time(out, MESH_EXPIRES, p->expires_at);
-    if (has_base)
-        copy_unknown(out, p->base, MESH_KNOWN);
+    copy_unknown(out, p->base, MESH_KNOWN);
 }
 
 size_t silence_record_limited_bytes(struct str record)
 {
-    struct survey s;
-    bool ok = survey_record(record, &s);
-    ASSERT(ok);
-    size_t copy = 0;
-    struct pb_reader r = { .rest = s.silence };
+    struct pb_reader r = { .rest = last_text(record, MESH_SILENCE) };
+    size_t with = r.rest.n, without = with;
     for (struct str matcher; pb_next_bytes(&r, SIL_MATCHERS, &matcher);)
-        copy += 1 + uvarint_size(matcher.n) + matcher.n;
-    size_t with = s.silence.n, without = with - copy;
+        without -= 1 + uvarint_size(matcher.n) + matcher.n;
+    ASSERT(!r.failed && without <= with); /* silence_record_write() made it */
     return record.n - with - uvarint_size(with) + without + uvarint_size(without);
 }
 
 /* Does field 2 repeat the first set? */
 static bool copy_is_there(const struct survey *s)
 {
-    struct pb_reader old, set;
-    struct pb_field a, b;
-    pb_reader_init(&old, s->silence);
-    pb_reader_init(&set, s->first_set);
-    bool more_old, more_set;
-    do {
-        while ((more_old = pb_next(&old, &a)) && a.number != SIL_MATCHERS)
-            continue;
-        while ((more_set = pb_next(&set, &b)) && b.number != 1)
-            continue;
-        if (more_old && more_set && !str_eq(a.bytes, b.bytes))
+    struct pb_reader old = { .rest = s->silence }, set = { .rest = s->first_set };
+    struct str copy, matcher;
+    while (pb_next_bytes(&set, 1, &matcher))
+        if (!pb_next_bytes(&old, SIL_MATCHERS, &copy) || !str_eq(copy, matcher))
             return false;
-    } while (more_old && more_set);
-    return more_old == more_set;
-}
-
-static struct str last_text(struct str message, uint32_t number)
-{
-    struct pb_reader r = { .rest = message };
-    struct str text = STR_EMPTY;
-    while (pb_next_bytes(&r, number, &text))
-        continue;
-    return text;
+    return !pb_next_bytes(&old, SIL_MATCHERS, &copy);
 }
 
 /* The record as it should be: itself, or rewritten into scratch. */
@@ -297,21 +282,21 @@ static bool fill_matcher(struct matcher *m, struct str message, bool compile, si
     static const enum match_op ops[] = { MATCH_EQ, MATCH_RE, MATCH_NE, MATCH_NRE };
     struct pb_reader r = { .rest = message };
     struct pb_field f;
-    struct str name = STR_EMPTY, pattern = STR_EMPTY;
     uint64_t type = 0;
+    *m = (struct matcher){ .op = MATCH_EQ, .name = STR_EMPTY, .value = STR_EMPTY };
     while (pb_next(&r, &f)) {
         if (f.number == MATCHER_TYPE && f.type == PB_VARINT)
             type = f.value;
         else if (is_message(&f, MATCHER_NAME))
-            name = f.bytes;
+            m->name = f.bytes;
         else if (is_message(&f, MATCHER_PATTERN))
-            pattern = f.bytes;
+            m->value = f.bytes;
     }
-    *m = (struct matcher){ .op = MATCH_EQ, .name = name, .value = pattern };
+    ASSERT(!r.failed); /* R2 */
     if (type >= ARRAY_LEN(ops))
         return err_set(why, ERR_INVALID, "unknown matcher type %llu", (unsigned long long)type);
     m->op = ops[type];
-    return compile && matcher_init(m, m->op, name, pattern, why) && regex_spend(effort, m->re, why);
+    return compile && matcher_init(m, m->op, m->name, m->value, why) && regex_spend(effort, m->re, why);
 }
 
 /* The matchers of one set: fields `number` of `message`. Returns how many. */
@@ -378,8 +363,6 @@ struct silence *silence_from_record(struct str record, struct buf *scratch, stru
     bool ok = survey_record(record, &sv);
     ASSERT(ok && sv.has_silence);
     struct str ordered = put_in_order(record, &sv, scratch);
-    ok = survey_record(ordered, &sv);
-    ASSERT(ok && sv.has_silence);
     size_t sets = sv.sets_count ? sv.sets_count : 1;
     size_t matchers = sv.sets_count ? sv.set_matchers : sv.old_matchers;
     size_t bytes = sizeof(struct silence) + sets * sizeof(struct matchers) + matchers * sizeof(struct matcher) +
@@ -392,7 +375,8 @@ struct silence *silence_from_record(struct str record, struct buf *scratch, stru
     memcpy(text, ordered.p, ordered.n);
     s->record = str_of(text, ordered.n);
     ok = survey_record(s->record, &sv); /* now its slices point into the block */
-    ASSERT(ok);
+    ASSERT(ok && matchers == (sv.sets_count ? sv.set_matchers : sv.old_matchers)); /* R1 */
+    ASSERT_SLOW(!sv.has_comments && (sv.sets_count == 0 || copy_is_there(&sv)));
     s->id = sv.id;
     s->starts_at = sv.starts_at;
     s->ends_at = sv.ends_at;
@@ -402,6 +386,7 @@ struct silence *silence_from_record(struct str record, struct buf *scratch, stru
     *expires_at = sv.expires_at;
     fill_sets(s, set_v, matcher_v, &sv, why);
     fill_annotations(s, annotation_v, sv.silence);
+    ASSERT(s->sets_count <= sets && s->annotations.n <= sv.annotations); /* R1 */
     atomic_init(&s->refs, 1);
     atomic_init(&s->begun, false);
     return s;

@@ -27,8 +27,7 @@ static const struct memo none; /* a list without entries */
 struct silencer {
     struct silence_store *silences;
     struct alert_store *alerts;
-    uint32_t cursor; /* of the walk for the first queued entry */
-    bool walking;
+    uint32_t cursor; /* of the walk for the first queued entry; 0: it has not begun */
     struct arena labels; /* of the alert that is looked at */
 };
 
@@ -86,6 +85,7 @@ static void memo_add(void *slot, struct entry *e)
     struct alert_slot *s = slot;
     struct memo *m = memo_of(s);
     uint16_t at = m->n;
+    ASSERT(!e->dead && !e->value->inert); /* M1 */
     if (m->partial)
         return;
     for (uint32_t i = 0; i < m->n; i++)
@@ -105,6 +105,7 @@ static void memo_add(void *slot, struct entry *e)
         m->v[at] = m->v[at - 1];
         at--;
     }
+    ASSERT(m->n < m->capacity && m->capacity <= SILENCER_IDS_MAX); /* M5 */
     m->v[at] = e;
     m->n++;
     e->refs++;
@@ -147,6 +148,7 @@ static void offer_candidates(struct silencer *sl, struct entry *e, const struct 
 {
     const struct str *values;
     size_t n = silence_matcher_values(m, &values);
+    ASSERT(n > 0); /* M3: or the slots would be walked */
     for (size_t k = 0; k < n; k++) {
         const uint32_t *indexes;
         size_t count = alert_store_candidates(sl->alerts, m->name, values[k], &indexes);
@@ -161,6 +163,7 @@ static void offer_candidates(struct silencer *sl, struct entry *e, const struct 
 /* Matches by the label index if that names few enough for all sets. */
 static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
 {
+    ASSERT(e->queued && !e->value->inert); /* M3 */
     size_t total = 0;
     const struct matcher *best = NULL;
     for (size_t i = 0; i < e->value->sets_count; i++) {
@@ -199,14 +202,9 @@ bool silencer_step(struct silencer *sl, size_t slots_max)
     struct entry *e;
     size_t work = 0;
     while ((e = silence_store_fresh(sl->silences)) != NULL && work < slots_max) {
-        bool done = e->dead || (!sl->walking && match_by_index(sl, e, &work));
-        if (!done) {
-            sl->walking = true;
-            done = match_by_walk(sl, e, slots_max, &work);
-        }
+        bool done = e->dead || (sl->cursor == 0 && match_by_index(sl, e, &work)) || match_by_walk(sl, e, slots_max, &work);
         if (!done)
             break;
-        sl->walking = false;
         sl->cursor = 0;
         silence_store_fresh_done(sl->silences);
     }
@@ -229,6 +227,7 @@ static struct memo *memo_complete(struct silencer *sl, struct wire_time now, str
     }
     for (size_t i = 0; i < fresh; i++) {
         struct entry *e = st->fresh[st->fresh_first + i];
+        ASSERT(e->queued); /* M2 */
         if (!e->dead)
             offer(sl, s, e);
     }
@@ -250,6 +249,7 @@ static size_t active_in(struct memo *m, struct wire_time now, struct str *ids, s
         m->v[kept++] = e;
         if (silence_state_at(e->value, now) != SILENCE_ACTIVE)
             continue;
+        ASSERT(!e->value->uncompiled); /* silencer_get() finds every id that is given */
         if (active < ids_max)
             ids[active] = e->value->id;
         active++;

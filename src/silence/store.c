@@ -16,6 +16,7 @@
 #include "regex/effort.h"
 #include "wire/pb.h"
 #include "wire/pb_time.h"
+#include "wire/varint.h"
 
 static const size_t GOSSIP_BYTES_MAX = 700; /* what peers pass on: half a packet */
 static const double query_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
@@ -53,12 +54,14 @@ void silence_entry_release(struct entry *e)
     if (--e->refs)
         return;
     ASSERT(e->dead);
+    ASSERT(e->spots_count == 0 && !e->queued); /* S1 */
     silence_release(e->value);
     mem_free(e);
 }
 
 static size_t take_place(struct silence_store *st)
 {
+    ASSERT(st->free_count == 0 || !st->places[st->free[st->free_count - 1]]);
     if (st->free_count)
         return st->free[--st->free_count];
     MEM_RESERVE(st->places, st->places_capacity, st->places_count + 1);
@@ -74,7 +77,6 @@ static void entry_kill(struct silence_store *st, struct entry *e)
     st->places[e->at] = NULL;
     MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
     st->free[st->free_count++] = e->at;
-    st->uncompiled_count -= e->value->uncompiled;
     e->dead = true;
     silence_entry_release(e);
 }
@@ -83,14 +85,12 @@ static void fresh_add(struct silence_store *st, struct entry *e)
 {
     if (!st->has_silencer || e->queued || e->value->inert)
         return;
-    if (st->fresh_first + st->fresh_count == st->fresh_capacity) {
-        if (st->fresh_first) {
-            memmove(st->fresh, st->fresh + st->fresh_first, st->fresh_count * sizeof *st->fresh);
-            st->fresh_first = 0;
-        }
-        st->fresh_capacity = mem_grow(st->fresh_capacity, st->fresh_count + 1);
-        st->fresh = mem_realloc_array(st->fresh, st->fresh_capacity, sizeof *st->fresh);
+    if (st->fresh_first && st->fresh_first + st->fresh_count == st->fresh_capacity) {
+        memmove(st->fresh, st->fresh + st->fresh_first, st->fresh_count * sizeof *st->fresh);
+        st->fresh_first = 0;
     }
+    MEM_RESERVE(st->fresh, st->fresh_capacity, st->fresh_first + st->fresh_count + 1);
+    ASSERT(!e->dead && e->spots_count > 0); /* alerts that are asked later find it in the index */
     e->queued = true;
     e->refs++;
     st->fresh[st->fresh_first + st->fresh_count++] = e;
@@ -107,8 +107,7 @@ void silence_store_fresh_done(struct silence_store *st)
     ASSERT(e && e->queued);
     e->queued = false;
     st->fresh_first++;
-    if (--st->fresh_count == 0)
-        st->fresh_first = 0;
+    st->fresh_count--;
     silence_entry_release(e);
 }
 
@@ -128,18 +127,19 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
         e->refs = 1;
         e->at = take_place(st);
         st->places[e->at] = e;
-        st->uncompiled_count += value->uncompiled;
     } else {
         map_remove(&st->by_id, value->id); /* its key belongs to the value that goes */
         lasts_longer = wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
         silence_release(e->value);
     }
-    bool was_indexed = e->indexed;
+    bool was_indexed = e->spots_count > 0;
     e->value = value;
     e->expires_at = expires_at;
     const struct entry *twin = map_put(&st->by_id, value->id, e);
     ASSERT(!twin); /* S1 */
+    ASSERT(st->by_id.count + st->free_count == st->places_count);
     silence_index_add(&st->index, e);
+    ASSERT(value->inert == (e->spots_count == 0)); /* S2 */
     if (!was_indexed || lasts_longer) /* an alert that was asked while it was expired does not remember it */
         fresh_add(st, e);
     return e;
@@ -172,6 +172,7 @@ void silence_store_free(struct silence_store *st)
     for (size_t i = 0; i < st->places_count; i++)
         if (st->places[i])
             entry_kill(st, st->places[i]);
+    ASSERT(st->by_id.count == 0); /* S1 */
     silence_view_release(st->view);
     mem_free(st->places);
     mem_free(st->free);
@@ -193,12 +194,13 @@ void silence_store_collect(struct silence_store *st, struct wire_time now)
     for (size_t i = 0; i < st->places_count; i++)
         if (st->places[i] && !st->places[i]->value->uncompiled)
             counts[silence_state_at(st->places[i]->value, now)]++;
+    size_t compiled = counts[SILENCE_ACTIVE] + counts[SILENCE_PENDING] + counts[SILENCE_EXPIRED];
     gauge_set(&st->stats.active, (double)counts[SILENCE_ACTIVE]);
     gauge_set(&st->stats.pending, (double)counts[SILENCE_PENDING]);
     gauge_set(&st->stats.expired, (double)counts[SILENCE_EXPIRED]);
     gauge_set(&st->stats.state_size, (double)st->by_id.count);
-    gauge_set(&st->stats.matcher_index_size, (double)(st->by_id.count - st->uncompiled_count));
-    gauge_set(&st->stats.version_index_size, (double)(st->by_id.count - st->uncompiled_count));
+    gauge_set(&st->stats.matcher_index_size, (double)compiled);
+    gauge_set(&st->stats.version_index_size, (double)compiled);
 }
 
 /* ---- Commands ---- */
@@ -223,9 +225,9 @@ void silence_changes_deinit(struct silence_changes *c)
 
 void silence_record_append(struct buf *out, const struct silence *s)
 {
-    size_t mark = pb_begin_delimited(out);
+    ASSERT(s->record.n <= SILENCE_RECORD_BYTES_MAX); /* can_be_ended(): a longer one would spoil the whole file */
+    uvarint_write(out, s->record.n);
     buf_str(out, s->record);
-    pb_end(out, mark);
 }
 
 static struct go_quoted quoted(struct str s)
@@ -303,7 +305,9 @@ static bool can_update(const struct silence *prev, const struct silence_spec *sp
 
 static struct wire_time newer_than(struct wire_time now, const struct silence *prev)
 {
-    return wire_time_cmp(prev->updated_at, now) < 0 ? now : wire_time_add_ns(prev->updated_at, 1);
+    struct wire_time t = wire_time_cmp(prev->updated_at, now) < 0 ? now : wire_time_add_ns(prev->updated_at, 1);
+    ASSERT(wire_time_cmp(t, prev->updated_at) > 0); /* S4 */
+    return t;
 }
 
 static struct silence_parts parts_of(const struct silence *s)
@@ -357,6 +361,7 @@ static struct silence *build(struct silence_store *st, struct silence_parts *p, 
 static void plan(struct silence_store *st, struct silence_changes *c, int kind, const struct silence *s)
 {
     ASSERT(c->n < ARRAY_LEN(c->v));
+    ASSERT(c->n == 0 || (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED)); /* a replacement */
     c->planned = st;
     c->v[c->n].kind = kind;
     c->v[c->n].expires_at = wire_time_add_ms(s->ends_at, st->options.retention_ms);
@@ -366,6 +371,7 @@ static void plan(struct silence_store *st, struct silence_changes *c, int kind, 
 
 static struct silence *build_expired(struct silence_store *st, const struct silence *prev, struct wire_time now)
 {
+    ASSERT(!prev->uncompiled); /* its parts would not say what its record does */
     struct silence_parts p = parts_of(prev);
     p.starts_at = silence_state_at(prev, now) == SILENCE_PENDING ? now : prev->starts_at;
     p.ends_at = now;
@@ -408,7 +414,7 @@ bool silence_store_set(struct silence_store *st, struct wire_time now, const str
     bool in_place = prev && can_update(prev, spec, p.starts_at, now);
     if (in_place) {
         p.updated_at = newer_than(spec->automatic ? prev->updated_at : now, prev);
-        ASSERT(prev->id.n == SILENCE_ID_TEXT || prev->id.n > 0);
+        ASSERT(can_be_named(prev->id));
         memcpy(id_out, prev->id.p, prev->id.n < SILENCE_ID_TEXT ? prev->id.n : SILENCE_ID_TEXT);
     } else {
         size_t count = st->by_id.count + st->planned_count;
@@ -445,6 +451,7 @@ bool silence_store_expire(struct silence_store *st, struct wire_time now, struct
 
 void silence_store_apply(struct silence_store *st, struct silence_changes *changes)
 {
+    ASSERT(changes->n == 0 || changes->planned == st); /* S5: once, and where they were planned */
     for (size_t i = 0; i < changes->n; i++) {
         const struct silence_change *c = &changes->v[i];
         if (is_news(map_get(&st->by_id, c->silence->id), c->silence))
@@ -595,6 +602,7 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
         if (bad)
             bad(arg, e->value->id, &why);
     }
+    ASSERT(!failed); /* check() */
     return true;
 }
 
@@ -650,6 +658,7 @@ struct match_walk {
 static void match_visit(void *arg, struct entry *e)
 {
     struct match_walk *w = arg;
+    ASSERT(!e->dead); /* S1 */
     if (e->seen == w->st->queries)
         return;
     e->seen = w->st->queries;

@@ -19,9 +19,8 @@ struct entry {
     struct wire_time expires_at;
     uint32_t refs;
     bool dead;       /* no longer in the store */
-    bool indexed;
     struct index_spot *spots; /* of all its refs in the index */
-    size_t spots_count;
+    size_t spots_count;       /* 0: it is not indexed */
     bool queued;     /* waits to be matched against the alerts */
     size_t at;       /* in places */
     uint64_t seen;   /* by the query with this number */
@@ -42,7 +41,7 @@ struct index {
     struct map64 lists;
     struct index_list rest; /* sets without an exact matcher */
 };
-void silence_index_deinit(struct index *x);
+void silence_index_deinit(struct index *x); /* every entry has been removed */
 void silence_index_add(struct index *x, struct entry *e);
 void silence_index_remove(struct index *x, struct entry *e);
 /* Calls visit for entries of which a set matches; an entry may come more than once. Returns how many sets were looked
@@ -60,7 +59,6 @@ struct silence_store {
     size_t free_count, free_capacity;
     struct index index;
     uint64_t version, queries;
-    size_t uncompiled_count;
     size_t planned_count; /* creations that are not applied yet */
     bool has_silencer;
     struct entry **fresh; /* referenced; to be matched against the alerts, oldest first */

@@ -16,6 +16,7 @@ static struct silence_view *view_new(const struct silence_store *st)
     for (size_t i = 0; i < st->places_count; i++)
         if (st->places[i] && !st->places[i]->value->uncompiled)
             v->v[v->n++] = silence_retain(st->places[i]->value);
+    ASSERT(v->n <= st->by_id.count);
     return v;
 }
 
@@ -31,7 +32,11 @@ struct silence_view *silence_store_view(struct silence_store *st)
 
 void silence_view_release(struct silence_view *v)
 {
-    if (!v || atomic_fetch_sub_explicit(&v->refs, 1, memory_order_acq_rel) != 1)
+    if (!v)
+        return;
+    unsigned before = atomic_fetch_sub_explicit(&v->refs, 1, memory_order_acq_rel);
+    ASSERT(before > 0);
+    if (before != 1)
         return;
     for (size_t i = 0; i < v->n; i++)
         silence_release(v->v[i]);

@@ -436,6 +436,100 @@ static void a_silence_mutes_only_while_its_latest_record_compiles(void **state)
     end(&w);
 }
 
+static uint64_t searches(struct world *w)
+{
+    return counter_get(&silence_store_stats(w->silences)->queries);
+}
+
+static void an_alert_remembers_256_silences_and_of_more_those_that_are_active(void **state)
+{
+    (void)state;
+    for (size_t more = 0; more < 2; more++) {
+        struct world w;
+        begin(&w);
+        for (size_t i = 0; i < SILENCER_IDS_MAX + more; i++)
+            silence(&w, 0, MATCH_EQ, "instance", "i1", 10, 20);
+        steps_of(&w, 10);
+        struct alert_slot *s = put(&w, 1, 0, 900);
+        assert_int_equal(muted(&w, 0, s), 0);
+        assert_int_equal(searches(&w) > 1, more);
+        assert_int_equal(muted(&w, 10, s), SILENCER_IDS_MAX);
+        for (size_t i = 0; i < 9 * more; i++)
+            silence(&w, 10, MATCH_EQ, "instance", "i1", 10, 20);
+        const uint64_t before = searches(&w);
+        assert_int_equal(muted(&w, 11, s), SILENCER_IDS_MAX);
+        assert_int_equal(searches(&w), before);
+        end(&w);
+    }
+}
+
+static void only_what_may_mute_more_than_before_is_matched_and_once(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *matchers;
+        int ends_s;
+        bool pending;
+    } records[] = { { "2{2'job' 3'j1'}", 500, true }, { "2{2'job' 3'j1'}", 500, false }, { "2{2'job' 3'j1'}", 499, false },
+                    { "2{2'job' 3'j1'}", 500, true }, { "11{}", 600, false },            { "2{2'job' 3'j2'}", 400, true } };
+    struct world w;
+    struct arena a;
+    begin(&w);
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(records); i++) {
+        struct str record = pb_literal(&a, "{1{1'id' %s 4{1=%d} 5{1=%zu}} 2{1=999}}", records[i].matchers, records[i].ends_s, i);
+        assert_true(silence_store_load(w.silences, record, NULL, NULL, &w.err));
+        assert_int_equal(silencer_pending(w.sl), records[i].pending);
+        assert_int_equal(steps_of(&w, 1), 1);
+    }
+    for (int ends_s = 700; ends_s <= 701; ends_s++)
+        assert_true(silence_store_load(w.silences, pb_literal(&a, "{1{1'id' 2{2'job' 3'j2'} 4{1=%d} 5{1=9}} 2{1=999}}", ends_s), NULL, NULL, &w.err));
+    assert_int_equal(steps_of(&w, 1), 1);
+    arena_deinit(&a);
+    end(&w);
+    silencer_free(NULL);
+}
+
+static void the_4096_alerts_of_one_go_are_those_of_all_sets_and_literals_together(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    for (int i = 0; i < 4095; i++)
+        muted(&w, 0, put(&w, i, 0, 900));
+    for (size_t more = 0; more < 2; more++) {
+        struct matcher v[] = { { MATCH_EQ, STR("alertname"), STR("A"), NULL },
+                               { MATCH_RE, STR("instance"), more ? STR("i1|i2") : STR("i1|none"), NULL } };
+        const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v + 1, 1 } }, .sets_count = 2, .ends_at = at(500) };
+        struct silence_changes c;
+        assert_true(silence_store_set(w.silences, at(0), &spec, &w.rng, w.id, &c, &w.err));
+        silence_store_apply(w.silences, &c);
+        silence_changes_deinit(&c);
+        assert_int_equal(steps_of(&w, 1365), more ? 4 : 1);
+    }
+    end(&w);
+}
+
+static void silences_that_come_while_others_wait_keep_their_turn(void **state)
+{
+    (void)state;
+    struct world w;
+    char name[16];
+    begin(&w);
+    for (int i = 0; i < 60; i++)
+        muted(&w, 0, put(&w, i, 0, 900));
+    for (int i = 0; i < 60; i++) {
+        (void)snprintf(name, sizeof name, "i%d", i);
+        silence(&w, 0, MATCH_EQ, "instance", name, 0, 500);
+        if (i % 3 == 2)
+            silencer_step(w.sl, 1);
+    }
+    assert_int_equal(steps_of(&w, 1), 40);
+    for (int i = 0; i < 60; i++)
+        assert_int_equal(muted(&w, 0, put(&w, i, 0, 900)), 1);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -453,6 +547,10 @@ int main(void)
         cmocka_unit_test(an_alert_is_muted_by_any_of_more_silences_than_it_remembers),
         cmocka_unit_test(a_silence_that_a_peer_prolongs_or_replaces_reaches_alerts_that_knew_better),
         cmocka_unit_test(a_silence_mutes_only_while_its_latest_record_compiles),
+        cmocka_unit_test(an_alert_remembers_256_silences_and_of_more_those_that_are_active),
+        cmocka_unit_test(only_what_may_mute_more_than_before_is_matched_and_once),
+        cmocka_unit_test(the_4096_alerts_of_one_go_are_those_of_all_sets_and_literals_together),
+        cmocka_unit_test(silences_that_come_while_others_wait_keep_their_turn),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

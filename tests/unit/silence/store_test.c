@@ -1008,6 +1008,156 @@ static void states_have_upstreams_names(void **state)
                 str_eq(silence_state_text(SILENCE_EXPIRED), STR("expired")));
 }
 
+static void an_expression_of_up_to_256_literals_is_indexed(void **state)
+{
+    (void)state;
+    struct buf value = { 0 };
+    buf_c(&value, "x");
+    for (int n = 2; n <= 257; n++) {
+        buf_printf(&value, "|v%d", n);
+        if (n < 256)
+            continue;
+        struct world w;
+        begin(&w);
+        assert_true(set_matcher(&w, 0, "", m(MATCH_RE, "a", value.p), 0, 500));
+        assert_int_equal(scanned(&w, 1, "other"), n > 256);
+        assert_true(matches(&w, 1, "x") == 1 && matches(&w, 1, "v256") == 1);
+        end(&w);
+    }
+    buf_deinit(&value);
+}
+
+static void silences_that_share_a_value_leave_the_index_in_any_order(void **state)
+{
+    (void)state;
+    static const int64_t ends[] = { 20, 50, 10, 40, 30 };
+    struct world w;
+    begin(&w);
+    for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
+        assert_true(set_matcher(&w, 0, "", m(MATCH_RE, "a", "x|y"), 0, ends[i]));
+        assert_true(set_matcher(&w, 0, "", m(MATCH_NE, "a", "z"), 0, ends[i]));
+    }
+    for (int64_t gone = 0; gone <= 5; gone++) {
+        silence_store_gc(w.st, at(10 * gone + 1), &(size_t){ 0 }, SIZE_MAX);
+        assert_true(scanned(&w, 1, "x") == (uint64_t)(10 - 2 * gone) && matches(&w, 1, "y") == (size_t)(10 - 2 * gone));
+    }
+    const struct histogram *h = &silence_store_stats(w.st)->query_duration;
+    uint64_t timed = 0;
+    for (size_t i = 0; i <= h->bounds_count; i++)
+        timed += h->buckets[i];
+    assert_true(timed == 12 && h->bounds[0] == .005); /* upstream's buckets */
+    end(&w);
+}
+
+static void each_state_is_sorted_by_its_own_time_and_then_by_id(void **state)
+{
+    (void)state;
+    const struct silence want[] = {
+        { .id = STR("z"), .starts_at = at(9), .ends_at = at(200) },   { .id = STR("a"), .starts_at = at(8), .ends_at = at(300) },
+        { .id = STR("b"), .starts_at = at(7), .ends_at = at(300) },   { .id = STR("z"), .starts_at = at(110), .ends_at = at(190) },
+        { .id = STR("a"), .starts_at = at(120), .ends_at = at(180) }, { .id = STR("b"), .starts_at = at(120), .ends_at = at(170) },
+        { .id = STR("z"), .starts_at = at(1), .ends_at = at(90) },    { .id = STR("a"), .starts_at = at(2), .ends_at = at(80) },
+        { .id = STR("b"), .starts_at = at(3), .ends_at = at(80) },
+    };
+    const struct silence *v[ARRAY_LEN(want)];
+    for (size_t step = 1; step < ARRAY_LEN(v); step += step % 3 == 1 ? 1 : 2) { /* those without a divisor of 9 */
+        for (size_t i = 0; i < ARRAY_LEN(v); i++)
+            v[i] = &want[(i + 1) * step % ARRAY_LEN(v)];
+        silence_list_sort(v, ARRAY_LEN(v), at(100));
+        for (size_t i = 0; i < ARRAY_LEN(v); i++)
+            assert_ptr_equal(v[i], &want[i]);
+    }
+}
+
+static void a_change_within_the_same_instant_is_newer(void **state)
+{
+    (void)state;
+    struct world w;
+    char id[SILENCE_ID_TEXT + 1] = { 0 };
+    begin(&w);
+    set(&w, 10, "", "x", 10, 500);
+    memcpy(id, w.id, SILENCE_ID_TEXT);
+    assert_true(set(&w, 10, id, "x", 10, 400));
+    assert_int_equal(wire_time_sub_ns(get(&w, str_c(id))->updated_at, at(10)), 1);
+    assert_int_equal(get(&w, str_c(id))->ends_at.s, at(400).s);
+    end(&w);
+}
+
+static void walks_pass_over_the_places_of_what_was_collected(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf out = { 0 };
+    const int64_t now = 10 + RETENTION_S;
+    begin(&w);
+    set(&w, 0, "", "gone", 0, 10);
+    set(&w, 0, "", "x", now + 5, now + 9);
+    set(&w, 0, "", "y", now + 6, now + 9);
+    struct silence_view *before = silence_store_view(w.st);
+    for (int i = 0; i < 2; i++)
+        assert_false(silence_store_gc(w.st, at(now), &(size_t){ 0 }, 3));
+    struct silence_view *after = silence_store_view(w.st);
+    assert_true(before->n == 3 && after->n == 2 && str_eq(before->v[0]->sets[0].v[0].value, STR("gone")));
+    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now)), at(now + 5)), 0);
+    assert_int_equal(wire_time_cmp(silence_store_next_edge(w.st, at(now + 10)), (struct wire_time){ 253402300799, 0 }), 0);
+    silence_store_begin(w.st, at(now), at(now + 5));
+    silence_store_collect(w.st, at(now));
+    assert_true(gauge_get(&silence_store_stats(w.st)->active) == 1 && gauge_get(&silence_store_stats(w.st)->pending) == 1);
+    silence_record_append(&out, after->v[0]);
+    const size_t one = out.n;
+    uint64_t cursor = 0;
+    assert_true(silence_store_snapshot(w.st, &cursor, one, &out)); /* it has grown by as much */
+    assert_int_equal(out.n, 2 * one);
+    assert_false(silence_store_snapshot(w.st, &cursor, one, &out));
+    assert_int_equal(out.n, 3 * one);
+    silence_view_release(before);
+    silence_view_release(after);
+    buf_deinit(&out);
+    end(&w);
+    silence_store_free(NULL);
+}
+
+static void a_refusal_quotes_256_bytes_and_no_bytes_end_the_process(void **state)
+{
+    (void)state;
+    struct world w;
+    char value[300] = "\xff";
+    memset(value + 1, 'x', 255);
+    value[256] = 'Y';
+    begin_with(&w, 0, 1);
+    assert_false(set(&w, 0, "", value, 0, 500));
+    assert_true(str_contains(err_text(&w.err), STR("value \"\\xffxx")) && !str_contains(err_text(&w.err), STR("Y")));
+    assert_false(set(&w, 0, "", "x", 0, 500));
+    assert_int_equal(w.err.code, ERR_LIMIT);
+    end(&w);
+    begin(&w);
+    struct matcher matcher = m(MATCH_EQ, "a", "x");
+    const struct silence_spec spec = { .sets = &(struct matchers){ &matcher, 1 }, .sets_count = 1, .ends_at = at(9), .comment = STR("\xff") };
+    assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
+    end(&w);
+}
+
+static void a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silence(void **state)
+{
+    (void)state;
+    struct world w;
+    struct buf in = { 0 };
+    struct heard h = { 0 };
+    begin(&w);
+    write_record(&in, "a", 10, 500, OLD_FIELD);
+    write_record(&in, "b", 10, 500, OLD_FIELD);
+    assert_int_equal(merge(&w, 10, &in, &h), 2);
+    assert_true(str_eq(buf_view(&h.bytes), buf_view(&in)));
+    buf_reset(&in);
+    write_record(&in, "a", 11, 500, NEW_FIELD | EMPTY_SET);
+    merge(&w, 11, &in, NULL);
+    assert_int_equal(matches(&w, 11, "x"), 1);
+    assert_false(silence_matches(get(&w, STR("a")), (struct labels){ &(struct label){ STR("a"), STR("x") }, 1 }));
+    buf_deinit(&in);
+    buf_deinit(&h.bytes);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1048,6 +1198,13 @@ int main(void)
         cmocka_unit_test(a_question_looks_only_at_silences_of_its_values_and_those_without_any),
         cmocka_unit_test(a_silence_is_kept_under_its_rarest_value_until_it_is_met_expired),
         cmocka_unit_test(states_have_upstreams_names),
+        cmocka_unit_test(an_expression_of_up_to_256_literals_is_indexed),
+        cmocka_unit_test(silences_that_share_a_value_leave_the_index_in_any_order),
+        cmocka_unit_test(each_state_is_sorted_by_its_own_time_and_then_by_id),
+        cmocka_unit_test(a_change_within_the_same_instant_is_newer),
+        cmocka_unit_test(walks_pass_over_the_places_of_what_was_collected),
+        cmocka_unit_test(a_refusal_quotes_256_bytes_and_no_bytes_end_the_process),
+        cmocka_unit_test(a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
