@@ -34,16 +34,9 @@ static char *put_values(char *to, struct labels ls)
 static struct str take_value(const char **from)
 {
     const uint8_t *p = (const uint8_t *)*from;
-    size_t n = *p++;
-    if (UNLIKELY(n >= 0x80)) {
-        n &= 0x7f;
-        for (unsigned shift = 7;; shift += 7) {
-            uint8_t b = *p++;
-            n |= (size_t)(b & 0x7f) << shift;
-            if (b < 0x80)
-                break;
-        }
-    }
+    size_t n = *p & 0x7f;
+    for (unsigned shift = 7; UNLIKELY(*p++ >= 0x80); shift += 7)
+        n |= (size_t)(*p & 0x7f) << shift;
     struct str value = str_of((const char *)p, n);
     *from = value.p + n;
     return value;
@@ -51,11 +44,14 @@ static struct str take_value(const char **from)
 
 struct alert *alert_new(struct alert_families *fs, const struct alert_spec *spec)
 {
-    struct alert *a = mem_alloc(sizeof *a + values_bytes(spec->labels) + values_bytes(spec->annotations));
+    size_t bytes = values_bytes(spec->labels) + values_bytes(spec->annotations);
+    struct alert *a = mem_alloc(sizeof *a + bytes);
     a->family = alert_family_get(fs, spec);
     char *annotations = put_values(a->values, spec->labels);
     a->annotations_at = u32_from_size((size_t)(annotations - a->values));
-    put_values(annotations, spec->annotations);
+    const char *end = put_values(annotations, spec->annotations);
+    ASSERT(end == a->values + bytes);
+    ASSERT(a->family->labels_count == spec->labels.n && a->family->annotations_count == spec->annotations.n); /* A3 */
     a->starts_at = spec->starts_at;
     a->starts_offset_s = spec->starts_offset_s;
     a->ends_offset_s = spec->ends_offset_s;
@@ -226,5 +222,6 @@ struct alert_spec alert_spec_merge(const struct alert_spec *stored, const struct
         merged.ends_at = stored->ends_at;
         merged.ends_offset_s = stored->ends_offset_s;
     }
+    ASSERT(wire_time_cmp(merged.ends_at, fresh->ends_at) >= 0); /* no alert ends before its sender says */
     return merged;
 }

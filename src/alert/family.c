@@ -55,6 +55,7 @@ static struct alert_family *family_new(const struct alert_spec *spec, uint64_t h
     for (size_t i = 0; i < spec->annotations.n; i++)
         f->names[spec->labels.n + i] = put_text(&text, spec->annotations.v[i].name);
     f->generator_url = put_text(&text, spec->generator_url);
+    ASSERT(text == (char *)(f->names + names) + bytes);
     atomic_init(&f->refs, 1);
     return f;
 }
@@ -95,10 +96,9 @@ struct alert_family *alert_family_get(struct alert_families *fs, const struct al
     struct alert_family *f = fs ? map64_get(&fs->by_hash, hash) : NULL;
     if (f && is_family_of(f, spec))
         return retain(f);
-    bool taken = f != NULL;
+    if (!fs || f) /* F3 */
+        return family_new(spec, hash);
     f = family_new(spec, hash);
-    if (!fs || taken) /* F3 */
-        return f;
     alert_families_sweep(fs, SWEPT_PER_NEW);
     map64_put(&fs->by_hash, hash, retain(f));
     return f;
@@ -113,7 +113,8 @@ void alert_families_sweep(struct alert_families *fs, size_t places)
         struct alert_family *f = fs->by_hash.slots[fs->cursor].value;
         if (!f || atomic_load_explicit(&f->refs, memory_order_acquire) != 1)
             continue;
-        map64_remove(&fs->by_hash, f->hash);
+        const struct alert_family *known = map64_remove(&fs->by_hash, f->hash);
+        ASSERT(known == f); /* F3 */
         alert_family_release(f);
     }
 }
@@ -124,5 +125,4 @@ void alert_families_deinit(struct alert_families *fs)
     for (size_t i = 0; (f = map64_next(&fs->by_hash, &i)) != NULL;)
         alert_family_release(f);
     map64_deinit(&fs->by_hash);
-    fs->cursor = 0;
 }

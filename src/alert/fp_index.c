@@ -21,11 +21,11 @@ void fp_index_deinit(struct fp_index *x)
 {
     for (size_t i = 0; i < ARRAY_LEN(x->shards); i++)
         mem_free(x->shards[i].places);
-    *x = (struct fp_index){ 0 };
 }
 
 static void put(struct fp_shard *s, struct fp_place place)
 {
+    ASSERT(place.slot && s->count + 1 < s->capacity); /* every search ends at a free place */
     size_t mask = s->capacity - 1, i = place.tag & mask;
     while (s->places[i].slot)
         i = (i + 1) & mask;
@@ -55,6 +55,7 @@ void fp_index_add(struct fp_index *x, fingerprint fp, uint32_t slot)
 void fp_index_remove(struct fp_index *x, fingerprint fp, uint32_t slot)
 {
     struct fp_shard *s = &x->shards[shard_of(fp)];
+    ASSERT(s->count > 0);
     size_t mask = s->capacity - 1, hole = tag_of(fp) & mask;
     while (s->places[hole].slot != slot + 1) {
         ASSERT(s->places[hole].slot); /* X1 */

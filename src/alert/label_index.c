@@ -31,15 +31,15 @@ void alert_label_index_deinit(struct label_index *x)
 {
     for (size_t k = 0; k < LABEL_INDEX_SHARDS; k++)
         mem_free(x->shards[k].places);
-    for (uint32_t i = 0; i < x->lists_count; i++)
+    for (size_t i = 0; i < x->lists_count; i++)
         mem_free(x->lists[i].slots);
     mem_free(x->lists);
-    *x = (struct label_index){ 0 };
 }
 
 /* The place of this hash, or the free one where it would go. */
 static struct label_index_place *place_of(const struct label_index_shard *shard, uint32_t hash)
 {
+    ASSERT(hash && shard->count < shard->capacity); /* the search ends */
     size_t mask = shard->capacity - 1, i = hash & mask;
     while (shard->places[i].hash && shard->places[i].hash != hash)
         i = (i + 1) & mask;
@@ -76,14 +76,12 @@ static void list_append(struct label_index_list *l, uint32_t slot)
 /* The place gets a list that begins with the slot that it has held. */
 static struct label_index_list *list_new(struct label_index *x, struct label_index_place *p)
 {
-    uint32_t number = x->lists_free ? x->lists_free - 1 : x->lists_count;
+    uint32_t number = x->lists_free ? x->lists_free - 1 : u32_from_size(x->lists_count);
     if (x->lists_free) {
+        ASSERT(!x->lists[number].slots); /* free */
         x->lists_free = x->lists[number].count;
     } else {
-        if (x->lists_count == x->lists_capacity) {
-            x->lists_capacity = u32_from_size(mem_grow(x->lists_capacity, (size_t)x->lists_count + 1));
-            x->lists = mem_realloc_array(x->lists, x->lists_capacity, sizeof *x->lists);
-        }
+        MEM_RESERVE(x->lists, x->lists_capacity, x->lists_count + 1);
         x->lists_count++;
     }
     ASSERT(number < LABEL_INDEX_LIST);
@@ -96,6 +94,7 @@ static struct label_index_list *list_new(struct label_index *x, struct label_ind
 
 static void list_free(struct label_index *x, struct label_index_list *l)
 {
+    ASSERT(l->slots); /* not free already */
     mem_free(l->slots);
     *l = (struct label_index_list){ .count = x->lists_free };
     x->lists_free = (uint32_t)(l - x->lists) + 1;
@@ -120,6 +119,7 @@ static void add_one(struct label_index *x, uint32_t hash, uint32_t slot)
 
 void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_t slot)
 {
+    ASSERT(slot < LABEL_INDEX_LIST);
     struct label l;
     for (struct alert_walk w = alert_walk_labels(a); alert_walk_next(&w, &l);)
         add_one(x, hash_label(l.name, l.value), slot);
@@ -127,6 +127,7 @@ void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_
 
 static void place_free(struct label_index *x, struct label_index_shard *shard, struct label_index_place *p)
 {
+    ASSERT(p->hash && shard->count > 0);
     struct label_index_list *l = list_of(x, p);
     if (l)
         list_free(x, l);
@@ -169,10 +170,8 @@ static void remove_one(struct label_index *x, uint32_t hash, uint32_t slot,
                        bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
     struct label_index_shard *shard = shard_of(x, hash);
-    if (shard->count == 0)
-        return;
-    struct label_index_place *p = place_of(shard, hash);
-    if (!p->hash)
+    struct label_index_place *p = shard->count ? place_of(shard, hash) : NULL;
+    if (!p || !p->hash)
         return; /* two labels of one alert with one hash: the first removal took the place */
     struct label_index_list *l = list_of(x, p);
     if (!l) {
@@ -180,6 +179,7 @@ static void remove_one(struct label_index *x, uint32_t hash, uint32_t slot,
             place_free(x, shard, p);
         return;
     }
+    ASSERT(l->gone < l->count); /* X2 */
     l->gone++;
     if (l->gone > SWEEP_MIN && l->gone > l->count / 2)
         sweep(l, hash, has, arg);
@@ -200,10 +200,8 @@ size_t alert_label_index_find(const struct label_index *x, struct str name, stru
     *slots = NULL;
     uint32_t hash = hash_label(name, value);
     const struct label_index_shard *shard = &x->shards[hash >> 26];
-    if (shard->count == 0)
-        return 0;
-    const struct label_index_place *p = place_of(shard, hash);
-    if (!p->hash)
+    const struct label_index_place *p = shard->count ? place_of(shard, hash) : NULL;
+    if (!p || !p->hash)
         return 0;
     const struct label_index_list *l = list_of(x, p);
     *slots = l ? l->slots : &p->slot;

@@ -33,7 +33,7 @@ struct label_index_list {
 struct label_index {
     struct label_index_shard shards[LABEL_INDEX_SHARDS];
     struct label_index_list *lists; /* of labels that several alerts have */
-    uint32_t lists_count, lists_capacity;
+    size_t lists_count, lists_capacity;
     uint32_t lists_free; /* first free one + 1 */
 };
 

@@ -4,6 +4,7 @@
  * L1  first_end is not after the end of any counted alert. */
 #include "alert/limit_int.h"
 
+#include "alert/store.h"
 #include "base/mem.h"
 
 struct limit_bucket {
@@ -34,20 +35,15 @@ static struct limit_bucket *bucket_new(struct limit *l, struct str name)
     return b;
 }
 
-/* The counted alert that ends first. */
-static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st,
-                           bool (*ends_of)(const struct alert_store *st, fingerprint fp, struct wire_time *ends_at),
-                           struct wire_time *first)
+/* The counted alert that ends first; first_end becomes its end. */
+static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st)
 {
     size_t at = 0;
     for (size_t i = 0; i < b->n; i++) {
-        struct wire_time end = WIRE_TIME_ZERO;
-        if (!ends_of(st, b->v[i], &end)) {
-            *first = end;
-            return i; /* no longer there: its place is free */
-        }
-        if (i == 0 || wire_time_cmp(end, *first) < 0) {
-            *first = end;
+        const struct alert_slot *s = alert_store_get(st, b->v[i]);
+        struct wire_time end = s && s->listed ? s->ends_at : WIRE_TIME_ZERO; /* no longer there: its place is free */
+        if (i == 0 || wire_time_cmp(end, b->first_end) < 0) {
+            b->first_end = end;
             at = i;
         }
     }
@@ -55,14 +51,14 @@ static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st,
 }
 
 bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp, struct wire_time ends_at,
-                 bool (*ends_of)(const struct alert_store *st, fingerprint fp, struct wire_time *ends_at),
-                 const struct alert_store *st)
+                       const struct alert_store *st)
 {
     if (l->max == 0)
         return true;
     struct limit_bucket *b = map_get(&l->names, alertname);
     if (!b)
         b = bucket_new(l, alertname);
+    ASSERT(b->n <= l->max);
     if (b->n < l->max) {
         MEM_RESERVE(b->v, b->capacity, b->n + 1);
         if (b->n == 0 || wire_time_cmp(ends_at, b->first_end) < 0)
@@ -72,10 +68,8 @@ bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertna
     }
     if (wire_time_cmp(b->first_end, now) > 0)
         return false;
-    struct wire_time first = WIRE_TIME_ZERO;
-    size_t at = bucket_first(b, st, ends_of, &first);
-    b->first_end = first;
-    if (wire_time_cmp(first, now) > 0)
+    size_t at = bucket_first(b, st);
+    if (wire_time_cmp(b->first_end, now) > 0)
         return false;
     b->v[at] = fp; /* first_end stays a lower bound: the next full bucket looks again */
     return true;
@@ -90,11 +84,10 @@ void alert_limit_moved(struct limit *l, struct str alertname, struct wire_time e
 
 void alert_limit_forget(struct limit *l, struct str alertname, fingerprint fp)
 {
-    if (l->max == 0)
-        return;
     struct limit_bucket *b = map_get(&l->names, alertname);
     if (!b)
         return;
+    ASSERT(b->n > 0); /* an empty one is not there */
     for (size_t i = 0; i < b->n; i++) {
         if (b->v[i] != fp)
             continue;

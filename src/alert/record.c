@@ -105,6 +105,7 @@ void alert_record_write_saved(struct buf *out, struct wire_time at)
 
 void alert_record_write_told(struct buf *out, struct str marks)
 {
+    ASSERT(marks.n % sizeof(uint64_t) == 0); /* R1 */
     buf_byte(out, ALERT_RECORD_TOLD);
     buf_str(out, marks);
 }
@@ -258,6 +259,7 @@ struct alert_times alert_times_at(const struct alert_record *r, size_t i)
 
 void alert_snapshot_begin(struct buf *out)
 {
+    ASSERT(out->n == 0); /* the checksum is of all that is there */
     buf_append(out, MAGIC, MAGIC_BYTES);
     buf_byte(out, VERSION);
 }
@@ -269,6 +271,7 @@ void alert_snapshot_add(struct buf *out, struct str record)
 
 void alert_snapshot_end(struct buf *out)
 {
+    ASSERT(out->n > MAGIC_BYTES && memcmp(out->p, MAGIC, MAGIC_BYTES) == 0);
     buf_le32(out, crc32c(0, out->p, out->n));
 }
 

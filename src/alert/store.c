@@ -48,7 +48,6 @@ struct alert_store {
     uint32_t *free;  /* numbers that are free again */
     size_t free_count, free_capacity;
     struct fp_index by_fp;
-    size_t slots;    /* alive */
     size_t count;    /* listed */
     size_t held_count;
     struct wire_time alive; /* of the process before, as alert_store_restored() was told */
@@ -84,7 +83,7 @@ static struct alert_slot *slot_at(const struct alert_store *st, uint32_t index)
     return &st->chunks[index >> CHUNK_BITS][index & (CHUNK_SLOTS - 1)];
 }
 
-static struct alert_slot *find(const struct alert_store *st, fingerprint fp)
+struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp)
 {
     uint32_t index;
     for (size_t at = FP_INDEX_START; fp_index_next(&st->by_fp, fp, &at, &index);)
@@ -95,21 +94,16 @@ static struct alert_slot *find(const struct alert_store *st, fingerprint fp)
 
 static struct alert_slot *slot_new(struct alert_store *st, fingerprint fp)
 {
-    uint32_t index;
-    if (st->free_count) {
-        index = st->free[--st->free_count];
-    } else {
-        index = st->used;
-        if (index >> CHUNK_BITS == st->chunks_count) {
-            MEM_RESERVE(st->chunks, st->chunks_capacity, st->chunks_count + 1);
-            st->chunks[st->chunks_count++] = mem_alloc_array(CHUNK_SLOTS, sizeof(struct alert_slot));
-        }
-        st->used++;
+    uint32_t index = st->free_count ? st->free[--st->free_count] : st->used++;
+    ASSERT(index < ALERT_SLOTS_MAX); /* admit() */
+    if (index >> CHUNK_BITS == st->chunks_count) {
+        MEM_RESERVE(st->chunks, st->chunks_capacity, st->chunks_count + 1);
+        st->chunks[st->chunks_count++] = mem_alloc_array(CHUNK_SLOTS, sizeof(struct alert_slot));
     }
     struct alert_slot *s = slot_at(st, index);
+    ASSERT(!s->value); /* not alive */
     *s = (struct alert_slot){ .fp = fp, .index = index };
     fp_index_add(&st->by_fp, fp, index);
-    st->slots++;
     return s;
 }
 
@@ -118,21 +112,20 @@ static void slot_end(struct alert_store *st, struct alert_slot *s)
 {
     ASSERT(!s->listed);
     ASSERT(s->refs == 0);
+    ASSERT(!s->held && !s->voices); /* S2, S3 */
     for (size_t i = 0; i < ALERT_MEMOS; i++)
         if (s->memo[i] && st->hooks[i].end)
             st->hooks[i].end(st->hooks[i].arg, s);
     fp_index_remove(&st->by_fp, s->fp, s->index);
-    st->slots--;
     alert_release(s->value);
-    mem_free(s->voices);
-    uint32_t index = s->index;
-    *s = (struct alert_slot){ 0 };
     MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
-    st->free[st->free_count++] = index;
+    st->free[st->free_count++] = s->index;
+    *s = (struct alert_slot){ 0 };
 }
 
 void alert_slot_retain(struct alert_slot *s)
 {
+    ASSERT(s->listed || s->refs > 0); /* S2: it is alive */
     s->refs++;
     ASSERT(s->refs != 0);
 }
@@ -155,6 +148,7 @@ static void slot_list(struct alert_store *st, struct alert_slot *s)
     ASSERT(!s->listed);
     s->listed = true;
     st->count++;
+    ASSERT(st->count <= st->used - st->free_count); /* S1 */
     alert_label_index_add(&st->labels, s->value, s->index);
 }
 
@@ -171,6 +165,7 @@ static void slot_set_held(struct alert_store *st, struct alert_slot *s, bool hel
     ASSERT(s->listed); /* S3 */
     s->held = held;
     st->held_count = held ? st->held_count + 1 : st->held_count - 1;
+    ASSERT(st->held_count <= st->count);
 }
 
 static void slot_unlist(struct alert_store *st, struct alert_slot *s)
@@ -223,7 +218,7 @@ struct alert_store *alert_store_new(const struct alert_store_options *options)
     st->limit.max = options->per_alertname_limit > 0 ? size_from_i64(options->per_alertname_limit) : 0;
     st->names_in_metrics = options->names_in_metrics;
     metric_stats_init(alert_metrics_named, alert_metrics_named_count, &st->stats);
-    gauge_set(&st->stats.limit, (double)(options->per_alertname_limit > 0 ? options->per_alertname_limit : 0));
+    gauge_set(&st->stats.limit, (double)st->limit.max);
     return st;
 }
 
@@ -236,6 +231,7 @@ static void note_cut(struct alert_store *st, const struct alert_slot *s, struct 
         return;
     if (!c)
         map64_put(&st->cuts, s->fp, c = MEM_NEW(struct cut));
+    ASSERT(st->cuts.count <= CUTS_MAX);
     c->at = updated_at;
     if (wire_time_cmp(s->ends_at, c->until) > 0)
         c->until = s->ends_at;
@@ -269,7 +265,8 @@ void alert_store_free(struct alert_store *st)
     for (uint32_t i = 0; i < st->used; i++)
         if (slot_at(st, i)->listed)
             slot_unlist(st, slot_at(st, i));
-    ASSERT(st->slots == 0); /* a reference was not given back */
+    ASSERT(st->free_count == st->used); /* a reference was not given back */
+    ASSERT(st->count == 0 && st->held_count == 0); /* S1, S3 */
     for (size_t i = 0; i < st->chunks_count; i++)
         mem_free(st->chunks[i]);
     mem_free(st->chunks);
@@ -304,19 +301,10 @@ void alert_store_on_end(struct alert_store *st, enum alert_memo which, void (*en
 
 /* ---- Changes ---- */
 
-static bool ends_of(const struct alert_store *st, fingerprint fp, struct wire_time *ends_at)
-{
-    const struct alert_slot *s = find(st, fp);
-    if (!s || !s->listed)
-        return false;
-    *ends_at = s->ends_at;
-    return true;
-}
-
 static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, fingerprint fp)
 {
     struct str alertname = labels_get(spec->labels, STR("alertname"));
-    bool room = st->slots < ALERT_SLOTS_MAX && alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, ends_of, st);
+    bool room = st->used - st->free_count < ALERT_SLOTS_MAX && alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, st);
     if (!room)
         counter_add(&st->stats.limited, 1);
     if (!room && st->names_in_metrics)
@@ -337,6 +325,7 @@ static enum alert_change put_new(struct alert_store *st, struct wire_time now, c
         s = slot_new(st, fp);
     slot_set_value(st, s, spec);
     slot_list(st, s);
+    ASSERT(!s->held && !s->voices); /* nothing is left of an earlier life */
     st->version++;
     *out = s;
     return ALERT_NEW;
@@ -368,6 +357,7 @@ static bool same_value(const struct alert_slot *s, const struct alert_spec *spec
 static enum alert_change slot_changed(struct alert_store *st, struct wire_time now, struct alert_slot *s,
                                       bool was_resolved, enum alert_change change)
 {
+    ASSERT(s->listed); /* S2 */
     slot_set_held(st, s, false);
     st->version++;
     if (st->limit.max)
@@ -413,6 +403,7 @@ static bool spec_resolved(const struct alert_spec *spec, struct wire_time now)
 /* What the source of a listed slot's alert says is noted, for peers too. Nobody in particular speaks for all. */
 static void hear(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
 {
+    ASSERT(s->listed); /* S2: the others have no voices */
     wall_ms now_ms = wire_time_to_ms(now);
     bool resolved = spec_resolved(spec, now);
     if (spec->source == 0) {
@@ -431,6 +422,7 @@ static void hear(struct alert_store *st, struct wire_time now, const struct aler
 /* The source says that the alert has ended, and another that it fires: it goes on as long as that one says. */
 static enum alert_change outvoiced(struct alert_store *st, struct wire_time now, struct alert_slot *s, wall_ms until)
 {
+    ASSERT(until > wire_time_to_ms(now));
     s->ends_at = wire_time_from_ms(until);
     s->timeout = false;
     return slot_changed(st, now, s, false, ALERT_RESENT);
@@ -448,7 +440,7 @@ void alert_store_doubt_voices(struct alert_store *st, struct wire_time now)
 
 bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct alert_voice *voice)
 {
-    struct alert_slot *s = find(st, voice->fp);
+    struct alert_slot *s = alert_store_get(st, voice->fp);
     wall_ms now_ms = wire_time_to_ms(now);
     if (!s || !s->listed || voice->source == 0)
         return false;
@@ -482,7 +474,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
 {
     ASSERT(!wire_time_is_zero(spec->ends_at));
     fingerprint fp = labels_fingerprint(spec->labels);
-    struct alert_slot *s = find(st, fp);
+    struct alert_slot *s = alert_store_get(st, fp);
     struct alert_spec dated;
     if (UNLIKELY(is_old_end(st, now, spec))) {
         *slot = s;
@@ -541,7 +533,7 @@ enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now
                                     struct alert_slot **slot)
 {
     fingerprint fp = labels_fingerprint(spec->labels);
-    struct alert_slot *s = find(st, fp);
+    struct alert_slot *s = alert_store_get(st, fp);
     *slot = NULL;
     if (!s || !s->listed)
         return was_cut(st, now, fp, spec->updated_at) ? ALERT_OLDER : put_new(st, now, spec, fp, s, slot);
@@ -554,7 +546,7 @@ enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now
 enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_time now, fingerprint fp,
                                           struct wire_time ends_at, struct wire_time updated_at, struct alert_slot **slot)
 {
-    struct alert_slot *s = find(st, fp);
+    struct alert_slot *s = alert_store_get(st, fp);
     *slot = NULL;
     if (!s || !s->listed)
         return ALERT_UNKNOWN;
@@ -583,7 +575,7 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
         st->alive = alive;
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
         bool resolved_by_sender = wire_time_cmp(s->ends_at, s->updated_at) <= 0;
-        if (s->listed && !resolved_by_sender && gap_used_it_up(s, alive, now))
+        if (!resolved_by_sender && gap_used_it_up(s, alive, now))
             slot_set_held(st, s, true);
     }
     st->version++;
@@ -607,6 +599,7 @@ size_t alert_store_release_held(struct alert_store *st)
     struct alert_slot *s;
     for (uint32_t i = 0; st->held_count && (s = alert_store_next(st, &i)) != NULL;)
         slot_set_held(st, s, false);
+    ASSERT(st->held_count == 0); /* S3 */
     if (released)
         st->version++;
     return released;
@@ -658,11 +651,6 @@ void alert_store_restore_told(struct alert_store *st, struct str marks)
 
 /* ---- Queries ---- */
 
-struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp)
-{
-    return find(st, fp);
-}
-
 size_t alert_store_count(const struct alert_store *st)
 {
     return st->count;
@@ -690,10 +678,7 @@ struct alert_slot *alert_store_next(const struct alert_store *st, uint32_t *curs
 
 struct alert_slot *alert_store_at(const struct alert_store *st, uint32_t index)
 {
-    if (index >= st->used)
-        return NULL;
-    struct alert_slot *s = slot_at(st, index);
-    return s->listed ? s : NULL;
+    return index < st->used && slot_at(st, index)->listed ? slot_at(st, index) : NULL;
 }
 
 uint32_t alert_store_slots(const struct alert_store *st)

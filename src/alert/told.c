@@ -60,6 +60,7 @@ void alert_told_write(const struct told *t, struct buf *out)
 
 void alert_told_read(struct told *t, struct str marks)
 {
-    for (; marks.n >= MARK_BYTES; marks = str_from(marks, MARK_BYTES))
+    ASSERT(marks.n % MARK_BYTES == 0); /* alert_record_parse() takes no others */
+    for (; marks.n; marks = str_from(marks, MARK_BYTES))
         map64_put(&t->young, get_le64(marks.p), PRESENT);
 }

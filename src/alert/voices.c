@@ -15,6 +15,7 @@ struct alert_voices {
 static struct voice *voice_of(struct alert_voices **vs, wall_ms now, uint64_t source)
 {
     size_t n = *vs ? (*vs)->n : 0;
+    ASSERT(n <= VOICES_MAX);
     struct voice *ended = NULL;
     for (size_t i = 0; i < n; i++) {
         if ((*vs)->v[i].source == source)
@@ -35,6 +36,7 @@ static struct voice *voice_of(struct alert_voices **vs, wall_ms now, uint64_t so
 
 bool voices_hear(struct alert_voices **vs, wall_ms now, const struct voice_said *said)
 {
+    ASSERT(said->source != 0); /* nobody in particular has no voice */
     struct voice *v = voice_of(vs, now, said->source);
     if (!v)
         return false;

@@ -61,11 +61,64 @@ static void the_table_holds_a_few_times_what_lives(void **state)
     alert_families_deinit(&fs);
 }
 
+/* The table is told that the first family has the hash of the second. */
+static void families_with_one_hash_are_not_taken_for_each_other(void **state)
+{
+    (void)state;
+    struct label l[] = { { STR("a"), STR("1") }, { STR("b"), STR("1") }, { STR("a"), STR("1") }, { STR("c"), STR("1") } };
+    const struct alert_spec first = { .labels = { l, 2 }, .annotations = { l, 2 }, .generator_url = STR("u") };
+    struct alert_spec others[] = { first, first, first, first, first };
+    others[0].labels.n = 1;
+    others[1].annotations.n = 1;
+    others[2].labels.v = l + 2;
+    others[3].annotations.v = l + 2;
+    others[4].generator_url = STR("v");
+    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
+        struct alert_families fs = { 0 };
+        struct alert_family *there = alert_family_get(NULL, &first), *own = alert_family_get(NULL, &others[i]);
+        assert_true(there->hash != own->hash); /* or they would never be shared */
+        map64_put(&fs.by_hash, own->hash, there);
+        struct alert_family *got = alert_family_get(&fs, &others[i]);
+        assert_ptr_not_equal(got, there);
+        assert_ptr_equal(map64_get(&fs.by_hash, own->hash), there);
+        alert_family_release(got);
+        alert_family_release(own);
+        alert_families_deinit(&fs);
+    }
+}
+
+static void a_sweep_in_steps_of_one_place_comes_past_all(void **state)
+{
+    (void)state;
+    enum { FAMILIES = 96 };
+    struct alert_families fs = { 0 };
+    struct alert_family *f[FAMILIES];
+    char url[16];
+    for (size_t i = 0; i < FAMILIES; i++) {
+        snprintf(url, sizeof url, "%zu", i);
+        const struct alert_spec spec = spec_of(NULL, 0, url);
+        f[i] = alert_family_get(&fs, &spec);
+    }
+    for (size_t i = 0; i < FAMILIES; i++)
+        alert_family_release(f[i]);
+    alert_families_sweep(&fs, 0);
+    assert_int_equal(fs.by_hash.count, FAMILIES);
+    for (size_t i = 0; i < 8 * fs.by_hash.capacity; i++) {
+        const size_t before = fs.by_hash.count;
+        alert_families_sweep(&fs, 1);
+        assert_true(before - fs.by_hash.count <= 1);
+    }
+    assert_int_equal(fs.by_hash.count, 0);
+    alert_families_deinit(&fs);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(names_and_link_make_the_family),
         cmocka_unit_test(the_table_holds_a_few_times_what_lives),
+        cmocka_unit_test(families_with_one_hash_are_not_taken_for_each_other),
+        cmocka_unit_test(a_sweep_in_steps_of_one_place_comes_past_all),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

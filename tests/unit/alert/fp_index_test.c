@@ -70,11 +70,35 @@ static void every_slot_is_found_through_churn(void **state)
     fp_index_deinit(&x);
 }
 
+static void fingerprints_spread_over_all_shards_and_leave_nothing_behind(void **state)
+{
+    (void)state;
+    enum { SLOTS = 2000 };
+    struct fp_index x = { 0 };
+    static fingerprint fps[SLOTS];
+    struct rng rng;
+    rng_seed(&rng, 12);
+    rng_bytes(&rng, fps, sizeof fps);
+    for (uint32_t i = 0; i < SLOTS; i++)
+        fp_index_add(&x, fps[i], i);
+    for (size_t i = 0; i < ARRAY_LEN(x.shards); i++)
+        assert_in_range(x.shards[i].count, 1, SLOTS / 8);
+    for (uint32_t i = 0; i < SLOTS; i++) {
+        assert_true(candidates(&x, fps[i]) == 1 && has(&x, fps[i], i));
+        assert_int_equal(candidates(&x, fps[i] ^ (UINT64_C(1) << 32)) + candidates(&x, fps[i] ^ 1), 0);
+        fp_index_remove(&x, fps[i], i);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(x.shards); i++)
+        assert_int_equal(x.shards[i].count, 0);
+    fp_index_deinit(&x);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(fingerprints_with_one_tag_are_all_named),
         cmocka_unit_test(every_slot_is_found_through_churn),
+        cmocka_unit_test(fingerprints_spread_over_all_shards_and_leave_nothing_behind),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

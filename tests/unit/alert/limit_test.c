@@ -1,86 +1,117 @@
-/* The limit per alertname by itself; store_test.c has it within the store. */
+/* The limit per alertname: src/alert/limit.c through the store's face. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "alert/limit_int.h"
-
 #include "alert/store.h"
-
-static int64_t ends[8]; /* by fingerprint; 0: not in the store */
 
 static struct wire_time at(int64_t s)
 {
     return (struct wire_time){ s, 0 };
 }
 
-static bool ends_of(const struct alert_store *st, fingerprint fp, struct wire_time *ends_at)
+static struct alert_store *store(int64_t limit)
 {
-    (void)st;
-    *ends_at = at(ends[fp]);
-    return ends[fp] != 0;
+    return alert_store_new(&(struct alert_store_options){ .per_alertname_limit = limit });
 }
 
-static bool admit(struct limit *l, int64_t now, struct str name, fingerprint fp, int64_t end)
+/* "A1" is {alertname="A", instance="1"}. */
+static bool admit(struct alert_store *st, int64_t now, const char *alert, int64_t end)
 {
-    bool ok = alert_limit_admit(l, at(now), name, fp, at(end), ends_of, NULL);
-    if (ok)
-        ends[fp] = end;
+    const struct label l[] = { { STR("alertname"), str_of(alert, 1) }, { STR("instance"), str_c(alert + 1) } };
+    const struct alert_spec spec = { .labels = { l, 2 }, .ends_at = at(end), .updated_at = at(now), .timeout = true };
+    struct alert_slot *s = &(struct alert_slot){ 0 };
+    const bool ok = alert_store_put(st, at(now), &spec, &s) != ALERT_REFUSED;
+    assert_int_equal(s != NULL, ok);
     return ok;
+}
+
+static void collect(struct alert_store *st, int64_t now)
+{
+    alert_store_gc(st, at(now), &(uint32_t){ 0 }, SIZE_MAX);
 }
 
 static void each_name_has_its_own_places(void **state)
 {
     (void)state;
-    struct limit l = { .max = 2 };
-    assert_true(admit(&l, 10, STR("A"), 1, 100));
-    assert_true(admit(&l, 10, STR("A"), 2, 200));
-    assert_false(admit(&l, 10, STR("A"), 3, 300));
-    assert_true(admit(&l, 10, STR("B"), 3, 300));
-    alert_limit_forget(&l, STR("A"), 1);
-    assert_true(admit(&l, 10, STR("A"), 4, 300));
-    assert_false(admit(&l, 10, STR("A"), 5, 300));
-    alert_limit_deinit(&l);
+    struct alert_store *st = store(2);
+    assert_true(admit(st, 10, "A1", 100) && admit(st, 10, "A2", 200));
+    assert_false(admit(st, 10, "A3", 300));
+    assert_true(admit(st, 10, "B3", 300) && admit(st, 10, "B4", 300));
+    assert_false(admit(st, 10, "B5", 300));
+    alert_store_free(st);
 }
 
-static void only_an_ended_alert_gives_its_place(void **state)
+static void only_an_ended_alert_gives_its_place_whichever_came_first(void **state)
 {
     (void)state;
-    struct limit l = { .max = 2 };
-    assert_true(admit(&l, 10, STR("A"), 1, 100));
-    assert_true(admit(&l, 10, STR("A"), 2, 200));
-    assert_false(admit(&l, 99, STR("A"), 3, 300));
-    assert_true(admit(&l, 100, STR("A"), 3, 300)); /* in the place of 1 */
-    assert_false(admit(&l, 199, STR("A"), 4, 300));
-    ends[2] = 150; /* it was resolved earlier than it had said */
-    alert_limit_moved(&l, STR("A"), at(150));
-    assert_true(admit(&l, 150, STR("A"), 4, 300));
-    assert_false(admit(&l, 250, STR("A"), 5, 300));
-    ends[3] = 0; /* collected: nobody told the limit */
-    assert_false(admit(&l, 250, STR("A"), 5, 300));
-    assert_true(admit(&l, 300, STR("A"), 5, 400));
-    alert_limit_deinit(&l);
+    static const char *const names[] = { "A1", "A2", "A3" };
+    for (size_t first = 0; first < 3; first++) {
+        struct alert_store *st = store(3);
+        for (size_t i = 0; i < 3; i++)
+            assert_true(admit(st, 10, names[i], 100 + 100 * (int64_t)((3 + i - first) % 3)));
+        assert_false(admit(st, 99, "A4", 900));
+        assert_true(admit(st, 100, "A4", 900));
+        assert_false(admit(st, 101, names[first], 900)); /* it was pushed out */
+        assert_false(admit(st, 199, "A5", 900));
+        assert_true(admit(st, 200, "A5", 900));
+        assert_false(admit(st, 299, "A6", 900));
+        assert_true(admit(st, 300, "A6", 900));
+        assert_false(admit(st, 899, "A7", 900));
+        alert_store_free(st);
+    }
 }
 
-static void without_a_limit_nothing_is_counted(void **state)
+static void a_place_is_held_until_the_end_that_was_said_last(void **state)
 {
     (void)state;
-    struct limit l = { 0 };
-    for (fingerprint fp = 0; fp < ARRAY_LEN(ends); fp++)
-        assert_true(admit(&l, 10, STR("A"), fp, 100));
-    alert_limit_forget(&l, STR("A"), 1);
-    assert_int_equal(l.names.count, 0);
-    alert_limit_deinit(&l);
+    struct alert_store *st = store(2);
+    assert_true(admit(st, 10, "A1", 100) && admit(st, 10, "A2", 200));
+    assert_true(admit(st, 20, "A1", 300)); /* a re-send needs no place */
+    assert_false(admit(st, 100, "A3", 900));
+    assert_true(admit(st, 110, "A2", 150));
+    assert_false(admit(st, 149, "A3", 900));
+    assert_true(admit(st, 150, "A3", 900));
+    assert_true(admit(st, 160, "A2", 160)); /* nor does the end of one that was pushed out */
+    alert_store_free(st);
+}
+
+static void one_that_fires_again_has_one_place_and_one_that_is_collected_none(void **state)
+{
+    (void)state;
+    struct alert_store *st = store(3);
+    assert_true(admit(st, 10, "A1", 900) && admit(st, 10, "A2", 20));
+    assert_true(admit(st, 30, "A2", 900) && admit(st, 30, "A3", 40));
+    assert_false(admit(st, 39, "A4", 900));
+    collect(st, 40);
+    assert_true(admit(st, 39, "A4", 900)); /* also by a clock that went back */
+    assert_false(admit(st, 50, "A5", 900));
+    collect(st, 900);
+    assert_true(admit(st, 800, "A5", 990) && admit(st, 800, "A6", 990) && admit(st, 800, "A7", 990));
+    alert_store_free(st);
+}
+
+static void zero_or_less_is_no_limit(void **state)
+{
+    (void)state;
+    for (int64_t limit = -1; limit <= 0; limit++) {
+        struct alert_store *st = store(limit);
+        assert_true(admit(st, 10, "A1", 100) && admit(st, 10, "A2", 100));
+        assert_true(gauge_get(&alert_store_stats(st)->limit) == 0 && counter_get(&alert_store_stats(st)->limited) == 0);
+        alert_store_free(st);
+    }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_name_has_its_own_places),
-        cmocka_unit_test(only_an_ended_alert_gives_its_place),
-        cmocka_unit_test(without_a_limit_nothing_is_counted),
+        cmocka_unit_test(only_an_ended_alert_gives_its_place_whichever_came_first),
+        cmocka_unit_test(a_place_is_held_until_the_end_that_was_said_last),
+        cmocka_unit_test(one_that_fires_again_has_one_place_and_one_that_is_collected_none),
+        cmocka_unit_test(zero_or_less_is_no_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

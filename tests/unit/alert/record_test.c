@@ -5,6 +5,7 @@
 #include <cmocka.h>
 
 #include "alert/record.h"
+#include "base/mem.h"
 
 static struct alert_spec sample(struct label *labels, struct label *annotations)
 {
@@ -108,6 +109,8 @@ static void years_without_four_digits_are_refused(void **state)
         { STARTS, { 253402300800, 0 }, 0, false },     { STARTS, { INT64_MIN, 0 }, 0, false },
         { ENDS, { 253402300799, 999999999 }, 0, true }, { ENDS, { 253402300799, 0 }, 3600, false },
         { ENDS, { INT64_MAX, 0 }, -86400, false },     { UPDATED, { 253370764799, 0 }, 0, true },
+        { STARTS, { -62167215600, 0 }, -3600, true },  { ENDS, { 253402297199, 0 }, 3600, true },
+        { UPDATED, { -62167219201, 0 }, 0, false },    { UPDATED, { 253370764800, 0 }, 0, false },
         { UPDATED, { 253402300799, 0 }, 0, false }, /* nobody could say anything newer */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -277,6 +280,83 @@ static void each_kind_is_these_bytes(void **state)
     buf_deinit(&b);
 }
 
+static void a_record_has_4_mib_and_4096_labels_at_most(void **state)
+{
+    (void)state;
+    static struct label l[ALERT_RECORD_LABELS_MAX + 1];
+    struct buf b = { 0 };
+    struct arena a;
+    struct alert_record r;
+    struct err err;
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(l); i++)
+        l[i] = (struct label){ arena_printf(&a, "%04zu", i), STR("v") };
+    for (size_t more = 0; more < 2; more++) {
+        buf_reset(&b);
+        write_whole(&b, &(struct alert_spec){ .labels = { l, ALERT_RECORD_LABELS_MAX + more } });
+        assert_int_equal(alert_record_parse(&a, buf_view(&b), &r, &err), !more);
+    }
+    assert_string_equal(err.text, "record of an alert: damaged, kind 1");
+    char *route = mem_alloc(ALERT_RECORD_BYTES_MAX);
+    for (size_t more = 0; more < 2; more++) {
+        buf_reset(&b);
+        alert_record_write_timer(&b, &(struct alert_timer){ .route_id = str_of(route, ALERT_RECORD_BYTES_MAX - 16 + more) });
+        assert_int_equal(alert_record_parse(&a, buf_view(&b), &r, &err), !more);
+    }
+    assert_string_equal(err.text, "record of an alert: 4194305 bytes");
+    assert_false(alert_record_parse(&a, STR_EMPTY, &r, &err));
+    assert_string_equal(err.text, "record of an alert: 0 bytes");
+    assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.told, STR(FP)) && alert_times_count(&r) == 0);
+    mem_free(route);
+    buf_deinit(&b);
+    arena_deinit(&a);
+}
+
+static void times_of_a_resend_come_back_to_the_nanosecond_or_are_not_written(void **state)
+{
+    (void)state;
+    static const struct {
+        struct wire_time t;
+        bool fits;
+    } cases[] = { { { 0, 0 }, true },
+                  { { -1, 0 }, true },
+                  { { -1, 1 }, true },
+                  { { 5, 999999999 }, true },
+                  { { 9223372036, 854775807 }, true },
+                  { { 9223372036, 854775808 }, false },
+                  { { -9223372037, 0 }, false } };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+        struct alert_slot s = { .fp = 42 };
+        struct buf b = { 0 };
+        struct alert_record r;
+        struct err err;
+        *(i % 2 ? &s.ends_at : &s.updated_at) = cases[i / 2].t;
+        alert_record_begin_times(&b);
+        assert_int_equal(alert_record_append_times(&b, &s), cases[i / 2].fits);
+        assert_true(alert_record_parse(NULL, buf_view(&b), &r, &err));
+        assert_int_equal(alert_times_count(&r), cases[i / 2].fits);
+        if (cases[i / 2].fits) {
+            const struct alert_times t = alert_times_at(&r, 0);
+            assert_true(wire_time_cmp(t.ends_at, s.ends_at) == 0 && wire_time_cmp(t.updated_at, s.updated_at) == 0);
+        }
+        buf_deinit(&b);
+    }
+}
+
+static void a_file_that_is_no_snapshot_is_told_from_a_damaged_one(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = { { "tocsin-alerts\n\1abc", "no snapshot of alerts" },
+                                            { "tocsin-alerts \1abcd", "no snapshot of alerts" },
+                                            { "tocsin-alerts\n\1abcd", "snapshot of alerts: checksum mismatch" } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct str records;
+        struct err err;
+        assert_false(alert_snapshot_open(str_c(cases[i][0]), &records, &err));
+        assert_string_equal(err.text, cases[i][1]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -287,6 +367,9 @@ int main(void)
         cmocka_unit_test(snapshot_notices_a_flipped_bit),
         cmocka_unit_test(records_are_taken_up_to_the_bounds_of_their_fields),
         cmocka_unit_test(each_kind_is_these_bytes),
+        cmocka_unit_test(a_record_has_4_mib_and_4096_labels_at_most),
+        cmocka_unit_test(times_of_a_resend_come_back_to_the_nanosecond_or_are_not_written),
+        cmocka_unit_test(a_file_that_is_no_snapshot_is_told_from_a_damaged_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -586,6 +586,101 @@ static void a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_co
     alert_store_free(st);
 }
 
+static void a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    struct alert_spec first = said(9000, 5), second = said(8000, 5);
+    struct alert_slot *s;
+    first.starts_offset_s = 3600;
+    first.ends_offset_s = 7200;
+    second.starts_at = at_ms(1);
+    const uint64_t version = alert_store_version(st);
+    alert_store_put(st, at_ms(5), &first, &s);
+    assert_true(alert_store_version(st) > version);
+    assert_int_equal(alert_store_put(st, at_ms(5), &second, &s), ALERT_RESENT);
+    assert_true(s->value->starts_offset_s == 3600 && s->value->ends_offset_s == 7200);
+    assert_int_equal(wire_time_sub_ns(s->updated_at, at_ms(5)), 1);
+    alert_store_free(st);
+}
+
+static void what_is_not_taken_names_no_slot_and_what_is_older_names_the_known_one(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    const struct alert_spec old = said(9000, 1);
+    struct alert_slot *s = NULL;
+    merge(st, 1, old);
+    merge(st, 2, said(2, 2));
+    assert_true(alert_store_merge(st, at_ms(3), &old, &s) == ALERT_OLDER && s == only(st));
+    collect(st, 3);
+    assert_true(alert_store_merge(st, at_ms(3), &old, &s) == ALERT_OLDER && !s);
+    alert_store_free(st);
+}
+
+static void a_collected_alert_leaves_the_index_of_labels_though_it_is_referenced(void **state)
+{
+    (void)state;
+    enum { ALERTS = 20 };
+    struct alert_store *st = new_store(0);
+    struct alert_slot *slots[ALERTS];
+    const uint32_t *v;
+    for (int i = 0; i < ALERTS; i++) {
+        const char instance = (char)('a' + i);
+        struct label l[] = { { STR("instance"), str_of(&instance, 1) }, { STR("job"), STR("j") } };
+        const struct alert_spec spec = spec_of(l, 2, 0, i < 3 ? 99 : 10, 0);
+        alert_store_put(st, at(0), &spec, &slots[i]);
+        alert_slot_retain(slots[i]);
+    }
+    collect(st, 10000);
+    assert_int_equal(alert_store_candidates(st, STR("job"), STR("j"), &v), 3);
+    assert_int_equal(alert_store_candidates(st, STR("instance"), STR("d"), &v), 0);
+    for (int i = 0; i < ALERTS; i++)
+        alert_slot_release(st, slots[i]);
+    alert_store_free(st);
+}
+
+static void a_collection_lets_go_of_the_names_that_no_alert_has_any_more(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    uint64_t allocations[3];
+    for (int64_t i = 0; i < 3; i++) {
+        const uint64_t before = alloc_count();
+        merge(st, 0, said(1, 0));
+        allocations[i] = alloc_count() - before;
+        for (int64_t rounds = 0; rounds <= i; rounds++) /* the second comes past the family */
+            collect(st, 1);
+    }
+    assert_int_equal(allocations[2], allocations[1] + 1);
+    alert_store_free(st);
+}
+
+static void stamps_are_never_zero_and_never_the_same(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store(0);
+    const uint64_t first = alert_store_stamp(st);
+    assert_true(first != 0 && alert_store_stamp(st) != first);
+    alert_store_free(st);
+    alert_store_free(NULL);
+}
+
+static void every_memo_word_has_its_own_owner_or_none(void **state)
+{
+    (void)state;
+    for (enum alert_memo which = 0; which < ALERT_MEMOS; which++) {
+        struct alert_store *st = new_store(0);
+        ends_seen = 0;
+        alert_store_on_end(st, which, on_end, NULL);
+        merge(st, 0, said(1, 0));
+        for (size_t i = 0; i < ALERT_MEMOS; i++)
+            only(st)->memo[i] = st;
+        alert_store_free(st);
+        assert_int_equal(ends_seen, 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -612,6 +707,12 @@ int main(void)
         cmocka_unit_test(numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them),
         cmocka_unit_test(a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
         cmocka_unit_test(early_ends_are_remembered_for_a_hundred_thousand_alerts),
+        cmocka_unit_test(a_merge_keeps_the_zones_of_the_times_that_it_keeps_and_is_newer_within_one_instant),
+        cmocka_unit_test(what_is_not_taken_names_no_slot_and_what_is_older_names_the_known_one),
+        cmocka_unit_test(a_collected_alert_leaves_the_index_of_labels_though_it_is_referenced),
+        cmocka_unit_test(a_collection_lets_go_of_the_names_that_no_alert_has_any_more),
+        cmocka_unit_test(stamps_are_never_zero_and_never_the_same),
+        cmocka_unit_test(every_memo_word_has_its_own_owner_or_none),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

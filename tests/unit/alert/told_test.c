@@ -77,12 +77,23 @@ static void a_mark_outlives_its_alert_by_a_round_and_no_more(void **state)
     alert_store_free(st);
 }
 
+/* Marks stand in files, and must mean the same to the next version. */
+static void a_mark_is_these_bytes(void **state)
+{
+    (void)state;
+    struct alert_store *st = store();
+    alert_store_tell(st, &(struct alert_slot){ .fp = 42, .ends_at = { 10, 11 }, .updated_at = { 12, 13 } }, 7);
+    assert_memory_equal(alert_store_told_news(st)->p, "\xc8\x2d\xea\xfa\x9f\x55\xb2\x03", 8);
+    alert_store_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_mark_is_void_once_anything_is_heard),
         cmocka_unit_test(marks_come_back_from_files_in_any_order),
         cmocka_unit_test(a_mark_outlives_its_alert_by_a_round_and_no_more),
+        cmocka_unit_test(a_mark_is_these_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

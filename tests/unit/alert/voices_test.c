@@ -205,6 +205,71 @@ static void a_65th_source_is_heard_only_in_place_of_one_that_has_ended(void **st
     }
 }
 
+static void what_was_heard_until_a_pause_ended_does_not_contradict_a_peer(void **state)
+{
+    (void)state;
+    for (int64_t heard = 10; heard <= 11; heard++) {
+        struct alert_store *st = new_store();
+        struct alert_slot *s = NULL;
+        (void)say(st, A, heard, 900);
+        alert_store_doubt_voices(st, at(10));
+        assert_int_equal(alert_store_merge_times(st, at(20), alert_store_at(st, 0)->fp, at(20), at(20), &s),
+                         heard == 10 ? ALERT_CHANGED : ALERT_OLDER);
+        alert_store_free(st);
+    }
+}
+
+static void an_end_that_another_voice_gave_is_no_timeout_and_brings_nothing_back(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    struct alert_slot *s;
+    const struct alert_spec guessed = { .labels = { &name, 1 }, .ends_at = at(300), .updated_at = at(1), .timeout = true, .source = A };
+    (void)alert_store_put(st, at(1), &guessed, &s);
+    assert_false(peer_hears(st, B, 2, 100));
+    const struct alert_spec ended = { .labels = { &name, 1 }, .ends_at = at(9), .updated_at = at(10), .source = A };
+    assert_int_equal(alert_store_put(st, at(10), &ended, &s), ALERT_RESENT);
+    assert_false(s->timeout);
+    assert_false(peer_hears(st, B, 101, 900)); /* too late: it ran out */
+    assert_int_equal(say(st, A, 102, 9), ALERT_RESOLVED);
+    alert_store_free(st);
+}
+
+static void a_dead_source_ends_only_what_it_alone_kept_firing(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t other_ends, dies;
+        uint64_t dead;
+        bool ends;
+    } cases[] = { { 20, 20, B, true }, { 21, 20, B, false }, { 20, 20, 9, false }, { 20, 239, B, true }, { 20, 240, B, false } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct alert_store *st = new_store();
+        (void)say(st, A, 1, 900);
+        assert_false(peer_hears(st, B, 2, 240) || peer_hears(st, 3, 2, cases[i].other_ends));
+        (void)say(st, A, 10, 10);
+        (void)say(st, NOBODY, 11, 900);
+        assert_int_equal(alert_store_silence(st, at(cases[i].dies), cases[i].dead, &(uint32_t){ 0 }) != NULL, cases[i].ends);
+        assert_null(alert_store_silence(st, at(cases[i].dies), cases[i].dead, &(uint32_t){ 0 })); /* it is forgotten */
+        alert_store_free(st);
+    }
+}
+
+static void a_source_beyond_the_64th_is_no_news(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    for (uint64_t source = 1; source <= 65; source++)
+        (void)say(st, source, 1, 900);
+    assert_int_equal(alert_store_voice_news(st)->n, 64);
+    (void)say(st, 1, 10, 10);
+    (void)say(st, 65, 10, 900); /* in its place, and new to the peers */
+    assert_int_equal(alert_store_voice_news(st)->n, 66);
+    (void)say(st, 65, 11, 900);
+    assert_int_equal(alert_store_voice_news(st)->n, 66);
+    alert_store_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -220,6 +285,10 @@ int main(void)
         cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
         cmocka_unit_test(ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices),
         cmocka_unit_test(a_65th_source_is_heard_only_in_place_of_one_that_has_ended),
+        cmocka_unit_test(what_was_heard_until_a_pause_ended_does_not_contradict_a_peer),
+        cmocka_unit_test(an_end_that_another_voice_gave_is_no_timeout_and_brings_nothing_back),
+        cmocka_unit_test(a_dead_source_ends_only_what_it_alone_kept_firing),
+        cmocka_unit_test(a_source_beyond_the_64th_is_no_news),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
