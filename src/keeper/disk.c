@@ -20,6 +20,7 @@ static const size_t TRIAL_BYTES_MAX = 65536, TROUBLE_BYTES_MAX = 8 << 20;
 
 void keeper_ask_add(struct ask_list *l, struct keeper_ask *ask)
 {
+    ASSERT(!*l->last);
     ask->next = NULL;
     *l->last = ask;
     l->last = &ask->next;
@@ -29,6 +30,7 @@ void keeper_ask_add(struct ask_list *l, struct keeper_ask *ask)
 struct keeper_ask *keeper_ask_take(struct ask_list *l)
 {
     struct keeper_ask *ask = l->first;
+    ASSERT(!ask == (l->n == 0));
     if (!ask)
         return NULL;
     l->first = ask->next;
@@ -42,6 +44,8 @@ void keeper_wait(struct keeper *k, struct keeper_ask *ask)
 {
     if (ask->what == KEEPER_PUT_ALERTS)
         ask->ticket = journal_last_ticket(k->journal);
+    ASSERT(ask->ticket == journal_last_ticket(k->journal)); /* the list is by ticket */
+    ASSERT(!k->given_up && journal_buffered_bytes(k->journal) > 0); /* D1: a batch comes that answers it */
     keeper_ask_add(&k->waiting, ask);
 }
 
@@ -65,27 +69,24 @@ static size_t answer_written(struct keeper *k, struct keeper_now now, uint64_t l
         keeper_begin_silences(k, now);
         keeper_feed(k, now, NULL);
     }
-    if (k->blocked.n)
-        keeper_plan_blocked(k, now);
+    keeper_plan_blocked(k, now);
     return n;
 }
 
 /* The same when they are not written: alerts are in memory, whoever waits for a later ticket too. */
 static void answer_refused(struct keeper *k, struct keeper_now now, uint64_t last, const struct err *why)
 {
-    struct err refusal = *why;
-    refusal.code = ERR_IO;
     for (size_t n = k->waiting.n; n > 0; n--) {
         struct keeper_ask *ask = keeper_ask_take(&k->waiting);
         if (ask->what == KEEPER_PUT_ALERTS)
             keeper_answer(k, ask, true);
         else if (ask->ticket <= last)
-            keeper_refuse(k, ask, &refusal);
+            keeper_refuse(k, ask, ERR_IO, why->text);
         else
             keeper_ask_add(&k->waiting, ask);
     }
-    if (k->blocked.n)
-        keeper_plan_blocked(k, now);
+    ASSERT(!k->waiting.first || k->waiting.first->ticket > last); /* D1 */
+    keeper_plan_blocked(k, now);
 }
 
 /* ---- Writing ---- */
@@ -167,6 +168,7 @@ struct str keeper_saved_record(struct keeper *k, struct keeper_now now)
 /* Will the disk take this much? */
 static void try_disk(struct keeper *k, struct keeper_now now, size_t bytes)
 {
+    ASSERT(!k->job_out[KEEPER_WRITE] && bytes <= TRIAL_BYTES_MAX); /* D2, D3 */
     struct err full;
     buf_reset(&k->scratch);
     buf_fill(&k->scratch, 0, bytes);
@@ -183,21 +185,13 @@ void keeper_probe(struct keeper *k, struct keeper_now now)
 
 /* ---- Trouble ---- */
 
-static void set_trouble(struct keeper *k, const char *what, const struct err *why)
+mono_ms keeper_oldest_job(const struct keeper *k)
 {
-    buf_reset(&k->trouble);
-    buf_c(&k->trouble, what);
-    if (why)
-        buf_printf(&k->trouble, ": %.*s", STR_ARG(err_text(why)));
-}
-
-static bool oldest_job(const struct keeper *k, mono_ms *since)
-{
-    *since = MONO_NEVER;
+    mono_ms since = MONO_NEVER;
     for (size_t i = 0; i < KEEPER_SNAPSHOT; i++) /* a snapshot may take its time */
         if (k->job_out[i])
-            *since = mono_min(*since, k->job_since[i]);
-    return since->ms != INT64_MAX;
+            since = mono_min(since, k->job_since[i]);
+    return since;
 }
 
 static double seconds_since(struct keeper_now now, mono_ms since)
@@ -215,6 +209,7 @@ static void give_up(struct keeper *k, struct keeper_now now, mono_ms since)
     k->given_up = true;
     err_set(&why, ERR_IO, "the disk has not answered for %.0f s", seconds_since(now, since));
     answer_refused(k, now, UINT64_MAX, &why);
+    ASSERT(k->waiting.n == 0 && k->blocked.n == 0); /* D1 */
 }
 
 static bool waits_too_long(const struct ask_list *l, struct keeper_now now)
@@ -227,12 +222,13 @@ static bool waits_too_long(const struct ask_list *l, struct keeper_now now)
 
 static void look_at_jobs(struct keeper *k, struct keeper_now now)
 {
-    mono_ms since;
-    if (!oldest_job(k, &since) || mono_before(now.mono, mono_add(since, KEEPER_STALL_MS)))
+    mono_ms since = keeper_oldest_job(k);
+    if (mono_before(now.mono, mono_add(since, KEEPER_STALL_MS)))
         return;
     if (!k->hanging) {
         k->hanging = true;
-        set_trouble(k, "the disk does not answer", NULL);
+        buf_reset(&k->trouble);
+        buf_c(&k->trouble, "the disk does not answer");
         KEEPER_TELL(k, LOG_WARN, "The disk does not answer; silences wait for it, and are refused if it takes long",
                     LOG_F64("seconds", seconds_since(now, since)));
     }
@@ -241,16 +237,11 @@ static void look_at_jobs(struct keeper *k, struct keeper_now now)
         give_up(k, now, since);
 }
 
-bool keeper_refuses(const struct keeper *k, struct err *err)
-{
-    return k->given_up && !err_set(err, ERR_IO, "the disk does not answer");
-}
-
 /* `recalled`: it answers, but whether it takes anything is found out next, and told then. */
 static void end_hanging(struct keeper *k, struct keeper_now now, mono_ms since, bool recalled)
 {
-    mono_ms other;
-    if (!k->hanging || (oldest_job(k, &other) && !mono_before(now.mono, mono_add(other, KEEPER_STALL_MS))))
+    ASSERT(k->hanging || !k->given_up);
+    if (!k->hanging || !mono_before(now.mono, mono_add(keeper_oldest_job(k), KEEPER_STALL_MS)))
         return;
     k->hanging = k->given_up = false;
     if (!k->failing)
@@ -263,8 +254,10 @@ void keeper_disk_failed(struct keeper *k, const struct err *why, size_t bytes)
 {
     bool told = k->failing;
     k->failing = true;
+    ASSERT(bytes > 0); /* D3: a trial tries something */
     k->trial_bytes = bytes < TRIAL_BYTES_MAX ? bytes : TRIAL_BYTES_MAX;
-    set_trouble(k, "the disk does not take what is written", why);
+    buf_reset(&k->trouble);
+    buf_printf(&k->trouble, "the disk does not take what is written: %s", why->text);
     if (why->code == ERR_CANCELLED) /* it hung, which was told; whether it is well again is found out at once */
         k->sync_at = (mono_ms){ 0 };
     else if (!told)
@@ -290,6 +283,7 @@ static void batch_done(struct keeper *k, struct keeper_now now, struct keeper_jo
 {
     uint64_t last = job->batch.last;
     size_t bytes = job->batch.bytes.n;
+    ASSERT(job->ok == job->batch.written); /* D1 */
     journal_done(k->journal, &job->batch);
     if (!job->ok) {
         keeper_disk_failed(k, &job->err, bytes);
@@ -307,6 +301,7 @@ static void batch_done(struct keeper *k, struct keeper_now now, struct keeper_jo
 void keeper_job_done(struct keeper *k, struct keeper_now now, struct keeper_job *job)
 {
     mono_ms since = k->job_since[job->kind];
+    ASSERT(job == &k->jobs[job->kind]);
     ASSERT(k->job_out[job->kind]);
     k->job_out[job->kind] = false;
     counter_add(&k->stats.failures, !job->ok);
@@ -319,7 +314,6 @@ void keeper_job_done(struct keeper *k, struct keeper_now now, struct keeper_job 
         k->unsynced = true;
         keeper_disk_failed(k, &job->err, 1);
     }
-    job->err = (struct err){ 0 };
 }
 
 /* ---- Time ---- */
@@ -344,12 +338,11 @@ void keeper_disk_step(struct keeper *k, struct keeper_now now)
 
 mono_ms keeper_disk_deadline(const struct keeper *k)
 {
-    mono_ms since, at = k->sync_at;
+    mono_ms since = keeper_oldest_job(k), at = k->sync_at;
     if (k->gathering)
         at = mono_min(at, k->gather_until);
-    if (oldest_job(k, &since))
-        at = mono_min(at, k->hanging ? k->look_at : mono_add(since, KEEPER_STALL_MS));
-    return at;
+    ASSERT(!k->hanging || mono_before(since, MONO_NEVER)); /* hanging ends with the last job */
+    return mono_min(at, k->hanging ? k->look_at : mono_add(since, KEEPER_STALL_MS));
 }
 
 /* ---- On the disk thread ---- */
@@ -357,10 +350,6 @@ mono_ms keeper_disk_deadline(const struct keeper *k)
 static bool snapshot_step(struct keeper_job *job)
 {
     struct stopwatch watch = stopwatch_start();
-    if (job->files_done == 0) {
-        job->ok = true;
-        job->seconds = 0;
-    }
     if (job->files_done < KEEPER_FILES) {
         const struct keeper_file *f = &job->files[job->files_done++];
         job->ok = fs_replace_file(job->fs, f->path, buf_view(&f->bytes), &job->err) && job->ok;
@@ -375,7 +364,7 @@ bool keeper_job_step(struct keeper_job *job)
 {
     if (job->kind == KEEPER_SNAPSHOT)
         return snapshot_step(job);
-    job->ok = job->kind == KEEPER_WRITE ? journal_write(job->batch.j, &job->batch, job->sync, &job->err)
+    job->ok = job->kind == KEEPER_WRITE ? journal_write(job->journal, &job->batch, job->sync, &job->err)
                                         : journal_sync(job->journal, &job->err);
     return false;
 }

@@ -39,6 +39,7 @@ void keeper_say(struct keeper *k, enum keeper_effect_kind kind, struct str key, 
 {
     if (!k->o.clustered)
         return;
+    ASSERT((kind == KEEPER_BROADCAST || kind == KEEPER_RELAY) && bytes.n > 0);
     struct keeper_effect *e = keeper_effect(k, kind);
     e->key = key;
     e->bytes = arena_str(&k->out.arena, bytes);
@@ -46,6 +47,8 @@ void keeper_say(struct keeper *k, enum keeper_effect_kind kind, struct str key, 
 
 void keeper_answer(struct keeper *k, struct keeper_ask *ask, bool ok)
 {
+    ASSERT(ask->changes.n == 0); /* it is the caller's again */
+    ASSERT(ok || ask->err->code != ERR_NONE);
     ask->ok = ok;
     keeper_effect(k, KEEPER_ANSWER)->ask = ask;
 }
@@ -129,8 +132,9 @@ static void note_alerts(struct keeper *k, struct wire_time now, const struct dis
     for (size_t i = 0; i < n; i++) {
         enum alert_change change = alerts[i].change;
         struct alert_slot *s = alerts[i].slot;
-        if (change == ALERT_OLDER || change == ALERT_REFUSED || change == ALERT_UNKNOWN || !s)
+        if (change == ALERT_OLDER || !s)
             continue;
+        ASSERT(s->listed && change != ALERT_REFUSED && change != ALERT_UNKNOWN);
         if (change == ALERT_RESENT && alert_record_append_times(times, s))
             continue;
         if (change != ALERT_RESENT) {
@@ -210,6 +214,7 @@ static void end_alerts(struct keeper *k, struct keeper_now now, struct dispatch_
 
 static struct dispatch_alert ended_now(struct keeper_now now, const struct alert_slot *s)
 {
+    ASSERT(s->listed); /* or its times would not be taken */
     bool ahead = wire_time_cmp(s->updated_at, now.wall) >= 0; /* a peer's clock was */
     return (struct dispatch_alert){ .times = { .fp = s->fp, .ends_at = now.wall,
                                                .updated_at = ahead ? wire_time_add_ns(s->updated_at, 1) : now.wall } };
@@ -219,6 +224,7 @@ void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct al
 {
     struct dispatch_alert ended[DISPATCH_ALERTS_MAX];
     size_t n = 0;
+    ASSERT(record->kind == ALERT_RECORD_VOICES);
     for (size_t i = 0; i < alert_voices_count(record); i++) {
         struct alert_voice voice = alert_voice_at(record, i);
         if (alert_store_hear(k->alerts, now.wall, &voice))
@@ -362,30 +368,27 @@ bool keeper_is_stopping(const struct keeper *k)
 
 bool keeper_is_done(const struct keeper *k)
 {
+    ASSERT(k->stopping || !k->done);
     return k->done;
 }
 
 void keeper_end(struct keeper *k)
 {
     struct keeper_ask *ask;
-    struct err why = { 0 };
-    err_set(&why, ERR_UNAVAILABLE, "the server is shutting down");
     while ((ask = keeper_ask_take(&k->waiting)) != NULL || (ask = keeper_ask_take(&k->blocked)) != NULL) {
         if (ask->what == KEEPER_PUT_ALERTS)
             keeper_answer(k, ask, true);
         else
-            keeper_refuse(k, ask, &why);
+            keeper_refuse(k, ask, ERR_UNAVAILABLE, "the server is shutting down");
     }
+    ASSERT(k->busy.count == 0); /* C1 of silences.c */
 }
 
 /* ---- What it keeps ---- */
 
 void keeper_collect(struct keeper *k, struct keeper_now now)
 {
-    int64_t since_ms = now.mono.ms;
-    for (size_t i = 0; i < KEEPER_SNAPSHOT; i++)
-        if (k->job_out[i] && k->job_since[i].ms < since_ms)
-            since_ms = k->job_since[i].ms;
+    int64_t since_ms = mono_min(keeper_oldest_job(k), now.mono).ms;
     gauge_set(&k->stats.stalled_seconds, (double)(now.mono.ms - since_ms) / 1000);
     gauge_set(&k->stats.clock_ahead_seconds, (double)k->ahead_ms / 1000);
     dispatch_collect(k->dispatch, now.wall);
@@ -394,6 +397,7 @@ void keeper_collect(struct keeper *k, struct keeper_now now)
 
 struct str keeper_trouble(const struct keeper *k)
 {
+    ASSERT((k->trouble.n > 0) == (k->failing || k->hanging));
     return buf_view(&k->trouble);
 }
 

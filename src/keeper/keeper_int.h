@@ -118,7 +118,7 @@ void keeper_note(struct keeper *k, enum journal_type type, struct str record);
 struct str keeper_saved_record(struct keeper *k, struct keeper_now now); /* "alive until now"; in k->scratch */
 /* Answers once the record numbered by ask->ticket, or for alerts the last one noted, is written. */
 void keeper_wait(struct keeper *k, struct keeper_ask *ask);
-bool keeper_refuses(const struct keeper *k, struct err *err); /* right away, since the disk does not answer */
+mono_ms keeper_oldest_job(const struct keeper *k); /* since when the journal waits for the disk; MONO_NEVER: it does not */
 /* Trouble begins, or goes on; `bytes` were refused. */
 void keeper_disk_failed(struct keeper *k, const struct err *why, size_t bytes);
 void keeper_post(struct keeper *k, struct keeper_now now, enum keeper_job_kind kind);
@@ -129,7 +129,7 @@ mono_ms keeper_disk_deadline(const struct keeper *k);
 
 void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask);
 void keeper_carry_out(struct keeper *k, struct keeper_ask *ask);
-void keeper_refuse(struct keeper *k, struct keeper_ask *ask, const struct err *why);
+void keeper_refuse(struct keeper *k, struct keeper_ask *ask, enum err_code code, const char *why);
 void keeper_plan_blocked(struct keeper *k, struct keeper_now now); /* who waited for another command */
 
 /* ---- peers.c ---- */

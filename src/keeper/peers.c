@@ -40,6 +40,7 @@ void keeper_compare_clocks(struct keeper *k, struct keeper_now now, struct wire_
  * that acknowledged it. A clock that is off by hours is a fault, not a measure. */
 void keeper_begin_silences(struct keeper *k, struct keeper_now now)
 {
+    ASSERT(k->ahead_ms == 0 || k->ahead_ms >= KEEPER_SKEW_MS);
     k->begin_at = MONO_NEVER;
     if (k->ahead_ms == 0 || k->ahead_ms > AHEAD_HEED_MS)
         return;
@@ -83,7 +84,7 @@ static struct str merge_slice(struct keeper *k, struct keeper_now now, const str
     struct merging m = { k, now, str_eq(r->key, STR("sil")) ? JOURNAL_SILENCE : JOURNAL_NFLOG, false };
     size_t took = r->merge(r->state, now.wall, bytes, SLICE_RECORDS, record_changed, &m);
     ASSERT(took > 0 && took <= bytes.n);
-    *news = *news || m.news;
+    *news = m.news;
     if (m.news && m.type == JOURNAL_SILENCE)
         keeper_begin_silences(k, now);
     keeper_feed(k, now, NULL);
@@ -99,6 +100,7 @@ static void heard_add(struct keeper *k, struct heard h)
 {
     struct heard *copy = MEM_NEW(struct heard);
     *copy = h;
+    ASSERT(!*k->heard_last);
     *k->heard_last = copy;
     k->heard_last = &copy->next;
 }
@@ -126,6 +128,7 @@ void keeper_peers_step(struct keeper *k, struct keeper_now now)
         keeper_begin_silences(k, now);
     if (!h)
         return;
+    ASSERT(h->replica ? h->at < h->bytes.n : h->bytes.n == 0); /* P1 */
     struct str rest = str_from(buf_view(&h->bytes), h->at);
     if (rest.n)
         rest = merge_slice(k, now, h->replica, rest, &news);

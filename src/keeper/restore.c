@@ -100,7 +100,6 @@ static bool replay(void *arg, uint8_t type, struct str payload, struct err *err)
 
 static bool read_optional(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
-    buf_reset(out);
     return !fs_exists(fs, path) || fs_read_file(fs, path, SNAPSHOT_BYTES_MAX, out, err);
 }
 
@@ -108,8 +107,6 @@ static void restore_alerts_file(struct restoring *r, struct str file)
 {
     struct str records, record;
     struct err err = { 0 };
-    if (file.n == 0)
-        return;
     if (!alert_snapshot_open(file, &records, &err)) {
         KEEPER_TELL(r->k, LOG_ERROR, "The alerts' snapshot is damaged and left out; senders will repeat what still fires",
                     LOG_ERR(&err));
@@ -173,7 +170,7 @@ static bool read_snapshots(struct restoring *r, struct err *err)
     bool ok = restore_file(k, KEEPER_FILE_NFLOG, "notification log", load_nflog, err) &&
               restore_file(k, KEEPER_FILE_SILENCES, "silences", load_silences, err) &&
               read_optional(k->fs, k->jobs[KEEPER_SNAPSHOT].files[KEEPER_FILE_ALERTS].path, &file, err);
-    if (ok)
+    if (ok && file.n)
         restore_alerts_file(r, buf_view(&file));
     buf_deinit(&file);
     return ok;
@@ -200,11 +197,8 @@ static void sync_names(struct fs *fs, struct str dir)
     struct err ignored;
     while (dir.n && dir.p[dir.n - 1] == '/')
         dir.n--;
-    while (dir.n) {
+    while (dir.n && fs->sync_dir(fs, fs_dir_of(dir), &ignored)) {
         size_t slash = str_rfind_byte(dir, '/');
-        struct str above = slash == STR_NPOS ? STR(".") : slash == 0 ? STR("/") : str_sub(dir, 0, slash);
-        if (!fs->sync_dir(fs, above, &ignored))
-            return;
         dir = slash == STR_NPOS ? STR_EMPTY : str_sub(dir, 0, slash);
     }
 }
@@ -239,17 +233,16 @@ static bool begin_journal(struct keeper *k, struct keeper_now now, struct str di
     struct journal_batch batch;
     struct err full = { 0 };
     keeper_note(k, JOURNAL_ALERT, keeper_saved_record(k, now));
-    if (!journal_take(k->journal, &batch))
-        return true;
+    bool taken = journal_take(k->journal, &batch);
+    ASSERT(taken); /* nothing else waits, and there is no trouble yet */
     bool ok = journal_write(k->journal, &batch, true, &full);
     journal_done(k->journal, &batch);
-    if (ok)
-        return true;
-    if (full.code != ERR_LIMIT) {
+    if (!ok && full.code != ERR_LIMIT) {
         *err = full;
         return err_wrap(err, "storage path \"%.*s\" cannot be written", STR_ARG(dir));
     }
-    keeper_disk_failed(k, &full, 1);
+    if (!ok)
+        keeper_disk_failed(k, &full, 1);
     return true;
 }
 
@@ -268,6 +261,7 @@ bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str own
                                                      [KEEPER_FILE_ALERTS] = "alerts" };
     struct restoring r = { .k = k, .alive = WIRE_TIME_ZERO, .now = now.wall };
     struct journal_stats stats = { 0 };
+    ASSERT(!k->fs && !k->failing); /* once, before the first event */
     k->fs = fs;
     k->opened = now.wall;
     for (size_t i = 0; i < KEEPER_FILES; i++)

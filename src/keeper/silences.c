@@ -6,34 +6,35 @@
 
 static struct str named(const struct keeper_ask *ask)
 {
+    ASSERT(ask->what != KEEPER_PUT_ALERTS);
     return ask->what == KEEPER_SET_SILENCE ? ask->silence->id : ask->id;
 }
 
-void keeper_refuse(struct keeper *k, struct keeper_ask *ask, const struct err *why)
+void keeper_refuse(struct keeper *k, struct keeper_ask *ask, enum err_code code, const char *why)
 {
     struct str id = named(ask);
     if (id.n && map_get(&k->busy, id) == ask)
         map_remove(&k->busy, id);
     silence_changes_deinit(&ask->changes);
-    *ask->err = *why;
+    err_set(ask->err, code, "%s", why);
     keeper_answer(k, ask, false);
 }
 
 /* The records of a command are one record of the journal: all or nothing. */
-static bool propose(struct keeper *k, struct keeper_ask *ask)
+static bool propose(struct keeper *k, struct keeper_ask *ask, struct err *err)
 {
     buf_reset(&k->scratch);
     for (size_t i = 0; i < ask->changes.n; i++)
         silence_record_append(&k->scratch, ask->changes.v[i].silence);
-    return journal_propose(k->journal, JOURNAL_SILENCE, buf_view(&k->scratch), &ask->ticket, ask->err);
+    return journal_propose(k->journal, JOURNAL_SILENCE, buf_view(&k->scratch), &ask->ticket, err);
 }
 
 void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask)
 {
     struct str id = named(ask);
     struct err why = { 0 };
-    if (keeper_refuses(k, &why)) {
-        keeper_refuse(k, ask, &why);
+    if (k->given_up) {
+        keeper_refuse(k, ask, ERR_IO, "the disk does not answer");
         return;
     }
     if (id.n && map_get(&k->busy, id)) { /* C1 */
@@ -47,10 +48,8 @@ void keeper_plan(struct keeper *k, struct keeper_now now, struct keeper_ask *ask
         keeper_answer(k, ask, ok);
         return;
     }
-    if (!propose(k, ask)) {
-        why = *ask->err;
-        why.code = ERR_IO;
-        keeper_refuse(k, ask, &why);
+    if (!propose(k, ask, &why)) {
+        keeper_refuse(k, ask, ERR_IO, why.text);
         return;
     }
     if (id.n)
@@ -65,6 +64,7 @@ void keeper_carry_out(struct keeper *k, struct keeper_ask *ask)
     ASSERT(!id.n || map_get(&k->busy, id) == ask); /* C1 */
     if (id.n)
         map_remove(&k->busy, id);
+    ASSERT(ask->changes.n > 0 && ask->changes.planned); /* not in force before it is written */
     silence_store_apply(k->silences, &ask->changes);
     for (size_t i = 0; i < ask->changes.n; i++) {
         struct keeper_effect *e = keeper_effect(k, KEEPER_CHANGED);
@@ -80,9 +80,10 @@ void keeper_carry_out(struct keeper *k, struct keeper_ask *ask)
 
 void keeper_plan_blocked(struct keeper *k, struct keeper_now now)
 {
-    struct ask_list again = { .first = k->blocked.first, .last = k->blocked.last, .n = k->blocked.n };
+    struct ask_list again = k->blocked;
     k->blocked = (struct ask_list){ .last = &k->blocked.first };
     struct keeper_ask *ask;
     while ((ask = keeper_ask_take(&again)) != NULL)
         keeper_plan(k, now, ask);
+    ASSERT(k->blocked.n == 0 || k->waiting.n > 0); /* C1: who is blocked is so by one that will be answered */
 }

@@ -13,6 +13,7 @@ static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000, TOLD_BYTES = 1
 
 static void next_phase(struct keeper *k, enum snapshot_phase next)
 {
+    ASSERT(next == k->phase + 1); /* S2, S3: none is left out */
     k->phase = next;
     k->cursor = 0;
     k->replica_cursor = 0;
@@ -34,10 +35,12 @@ void keeper_maintain(struct keeper *k)
 static void begin_encoding(struct keeper *k)
 {
     struct keeper_job *job = &k->jobs[KEEPER_SNAPSHOT];
+    ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
+    ASSERT(job->files[KEEPER_FILE_SILENCES].bytes.n == 0); /* S2 */
     job->drop_before = journal_rotate(k->journal);
     job->files_done = 0;
-    for (size_t i = 0; i < KEEPER_FILES; i++)
-        buf_reset(&job->files[i].bytes);
+    job->ok = true;
+    job->seconds = 0;
     k->settle_ticket = journal_last_ticket(k->journal);
 }
 
@@ -133,6 +136,7 @@ void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper
 {
     struct silence_stats *sil = silence_store_stats(k->silences);
     struct nflog_stats *nfl = nflog_stats(k->nflog);
+    ASSERT(k->phase == SNAP_WRITING && job->files_done == KEEPER_FILES); /* S1 */
     k->phase = SNAP_IDLE;
     if (!job->ok) {
         counter_add(&sil->maintenance_errors, 1);

@@ -1,6 +1,8 @@
 /* What is written when, and a disk that is full, fails or hangs. tests/sim/keeper_sim.c mixes these. */
 #include "world.h"
 
+#include "keeper/keeper_int.h"
+
 #define FAILED  "ERROR Writing the journal failed; alerts are kept in memory, silences are refused err="
 #define FULL    "journal: write: no space left on device"
 #define STALLS  "WARN The disk does not answer; silences wait for it, and are refused if it takes long seconds="
@@ -431,6 +433,87 @@ static void a_folder_that_somebody_touched_is_filled_again(void **state)
     }
 }
 
+static bool pass_over(void *arg, uint8_t type, struct str payload, struct err *err)
+{
+    (void)arg, (void)type, (void)payload, (void)err;
+    return true;
+}
+
+/* The journal's own bound is 256 MiB; this keeper gets one with less. */
+static void a_journal_that_is_full_is_told_once_refuses_commands_and_is_made_up_for_by_a_snapshot(void **state)
+{
+    (void)state;
+    struct world w;
+    struct err err;
+    begin_alone(&w);
+    journal_close(w.k->journal);
+    assert_true(journal_open(&w.k->journal, memfs_fs(w.disk), STR("data"), &(struct journal_options){ .buffer_bytes_max = 60 },
+                             pass_over, NULL, &(struct journal_stats){ 0 }, &err));
+    hear(&w, "nfl", peer_entries(&w, 0, 3, 0));
+    put_alert(&w, "A", HOUR_MS);
+    assert_int_equal(ask_silence(&w, STR_EMPTY, 0)->err.code, ERR_IO);
+    run(&w, 10, true);
+#define NO_MORE "journal: 49 bytes wait for the disk, no more are taken"
+    EXPECT(&w, "@0 ERROR The journal takes no more records; what is not on disk would be lost with the process err=" NO_MORE
+               "; write(nflog); alert A fires; ok; refused: " NO_MORE "; " WELL "0; snapshot");
+    restart(&w, 0);
+    assert_true(nflog_count(keeper_nflog(w.k)) == 3 && alerts_count(&w) == 1 && count(&w) == 0);
+    end(&w);
+}
+
+static void a_disk_that_fails_and_then_hangs_is_in_trouble_until_both_are_over(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_alone(&w);
+    leave_room(&w, 0);
+    ask_silence(&w, STR_EMPTY, 0);
+    run(&w, 999, true);
+    forget(&w);
+    run(&w, 3001, false); /* one trial, however long it takes */
+    EXPECT(&w, "@1000 commit(trial); @2000 " STALLS "1");
+    expect_trouble(&w, "the disk does not answer");
+    run_job(&w);
+    EXPECT(&w, "@4000 INFO The disk answers again seconds=3");
+    expect_trouble(&w, "the disk does not take what is written: " FULL);
+    end(&w);
+}
+
+static void a_sync_that_hangs_is_not_asked_for_twice_and_keeps_nobody_waiting(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_alone(&w);
+    put_alert(&w, "A", HOUR_MS);
+    run(&w, 999, true);
+    run(&w, 1, false);
+    struct keeper_job *sync = w.jobs[--w.jobs_count]; /* writes overtake it */
+    put_alert(&w, "B", HOUR_MS);
+    forget(&w);
+    run(&w, 2500, true);
+    EXPECT(&w, "@1000 ok; @2000 " STALLS "1");
+    w.jobs[w.jobs_count++] = sync;
+    run(&w, 1000, true);
+    EXPECT(&w, "@3500 INFO The disk answers again seconds=2.5; @4000 sync");
+    end(&w);
+}
+
+static void what_was_given_up_on_is_not_written_when_the_disk_is_back(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_alone(&w);
+    put_alert(&w, "A", HOUR_MS);
+    ask_silence(&w, STR_EMPTY, 0);
+    run(&w, 4000, false);
+    assert_int_equal(w.answers, 2);
+    assert_int_equal(ask_expire(&w, STR("any"))->err.code, ERR_IO);
+    forget(&w);
+    run(&w, 0, true);
+    EXPECT(&w, "@4000 commit(whole trial); " WELL "0; snapshot");
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -454,6 +537,10 @@ int main(void)
         cmocka_unit_test(a_refused_silence_leaves_no_trace),
         cmocka_unit_test(every_segment_that_holds_a_command_is_synced),
         cmocka_unit_test(a_folder_that_somebody_touched_is_filled_again),
+        cmocka_unit_test(a_journal_that_is_full_is_told_once_refuses_commands_and_is_made_up_for_by_a_snapshot),
+        cmocka_unit_test(a_disk_that_fails_and_then_hangs_is_in_trouble_until_both_are_over),
+        cmocka_unit_test(a_sync_that_hangs_is_not_asked_for_twice_and_keeps_nobody_waiting),
+        cmocka_unit_test(what_was_given_up_on_is_not_written_when_the_disk_is_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -316,6 +316,57 @@ static void the_names_that_lead_to_a_new_folder_outlast_a_power_failure(void **s
     }
 }
 
+static struct fs real;
+static struct buf synced;
+
+static bool note_sync_dir(struct fs *fs, struct str path, struct err *err)
+{
+    buf_printf(&synced, "%.*s ", STR_ARG(path));
+    return str_eq(path, STR("x/closed")) ? err_set(err, ERR_IO, "permission denied") : real.sync_dir(fs, path, err);
+}
+
+static void names_are_synced_upwards_as_far_as_that_is_allowed(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        { "a/b", "a . a/b " }, { "/a/b//", "/a / /a/b// " }, { "x/closed/c/d", "x/closed/c x/closed x/closed/c/d " }
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct err err;
+        prepare(&w);
+        struct fs *fs = memfs_fs(w.disk);
+        assert_true(fs_mkdir_all(fs, str_c(cases[i][0]), &err));
+        real = *fs;
+        fs->sync_dir = note_sync_dir;
+        w.k = keeper_new(&w.options, now(&w).mono);
+        assert_true(keeper_open(w.k, fs, str_c(cases[i][0]), STR("me"), now(&w), &err));
+        assert_true(str_starts(buf_view(&synced), str_c(cases[i][1])));
+        buf_deinit(&synced);
+        end(&w);
+    }
+}
+
+static bool open_lock_to_read_only(struct fs *fs, struct str path, unsigned flags, struct fs_file **f, struct err *err)
+{
+    if (str_ends(path, STR("tocsin.lock")) && (flags & FS_WRITE))
+        return err_set(err, ERR_IO, "permission denied");
+    return real.open(fs, path, flags, f, err);
+}
+
+static void the_lock_file_of_another_user_locks_all_the_same(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    memfs_put(w.disk, STR("data/tocsin.lock"), STR("root\n"));
+    real = *memfs_fs(w.disk);
+    memfs_fs(w.disk)->open = open_lock_to_read_only;
+    start(&w);
+    expect_refusal(&w, ERR_CONFLICT, "storage path \"data/\" is in use by root; each process needs one of its own");
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -334,6 +385,8 @@ int main(void)
         cmocka_unit_test(a_folder_that_cannot_be_written_ends_the_start),
         cmocka_unit_test(a_file_system_without_locks_is_used),
         cmocka_unit_test(the_names_that_lead_to_a_new_folder_outlast_a_power_failure),
+        cmocka_unit_test(names_are_synced_upwards_as_far_as_that_is_allowed),
+        cmocka_unit_test(the_lock_file_of_another_user_locks_all_the_same),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

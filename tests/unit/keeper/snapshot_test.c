@@ -183,6 +183,38 @@ static void a_snapshot_that_began_before_the_disk_was_well_is_made_again(void **
     }
 }
 
+static void a_step_encodes_two_thousand_alerts_at_most(void **state)
+{
+    (void)state;
+    size_t steps[2];
+    for (size_t more = 0; more < 2; more++) {
+        struct world w;
+        begin_every(&w, 5000);
+        ask_alerts(&w, alerts_of(&w, 1999 + more, HOUR_MS), 1999 + more);
+        run(&w, 4999, true);
+        w.steps = 0;
+        run(&w, 1, true);
+        steps[more] = w.steps;
+        end(&w);
+    }
+    assert_int_equal(steps[1], steps[0] + 1); /* the last finds that there are no more */
+}
+
+static void a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_every(&w, 500);
+    leave_room(&w, 0);
+    ask_silence(&w, STR_EMPTY, 0);
+    run(&w, 0, true);
+    forget(&w);
+    run(&w, 999, true);
+    EXPECT(&w, "@500 snapshot");
+    assert_int_equal(counter_get(&nflog_stats(keeper_nflog(w.k))->maintenance_errors), 1);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -193,6 +225,8 @@ int main(void)
         cmocka_unit_test(a_snapshot_may_take_its_time_and_none_begins_meanwhile),
         cmocka_unit_test(a_snapshot_that_fails_keeps_the_journal_and_is_tried_again_after_a_minute),
         cmocka_unit_test(a_snapshot_that_began_before_the_disk_was_well_is_made_again),
+        cmocka_unit_test(a_step_encodes_two_thousand_alerts_at_most),
+        cmocka_unit_test(a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
