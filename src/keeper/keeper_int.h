@@ -38,7 +38,7 @@ struct heard { /* a peer's state that is being merged */
 };
 
 enum snapshot_phase { SNAP_IDLE, SNAP_GC_SILENCES, SNAP_GC_NFLOG, SNAP_SETTLE, SNAP_SILENCES, SNAP_NFLOG, SNAP_ALERTS,
-                      SNAP_TIMERS, SNAP_WRITING };
+                      SNAP_TIMERS, SNAP_WRITING }; /* one after the other */
 
 struct keeper {
     struct keeper_options o;
@@ -91,7 +91,7 @@ struct keeper {
     uint32_t alert_cursor;
     size_t cursor;
     struct stopwatch phase_watch;
-    double encode_seconds[KEEPER_FILES];
+    double phase_seconds[SNAP_WRITING];
     mono_ms maintenance_at, gc_at;
     bool fold_again;          /* once the one that is under way has ended */
     uint32_t gc_cursor;

@@ -53,7 +53,6 @@ static void forget_clocks(struct keeper *k, struct keeper_now now)
     if (k->ahead_ms == 0 || mono_before(now.mono, mono_add(k->ahead_seen, AHEAD_FORGET_MS)))
         return;
     k->ahead_ms = 0;
-    k->begin_at = MONO_NEVER;
     KEEPER_TELL(k, LOG_INFO, "The clocks of the replicas agree again", LOG_INT("minutes", AHEAD_FORGET_MS / 60000));
 }
 
@@ -122,7 +121,7 @@ static void heard_free(struct heard *h)
 void keeper_peers_step(struct keeper *k, struct keeper_now now)
 {
     struct heard *h = k->heard;
-    bool news = false;
+    bool news;
     forget_clocks(k, now);
     if (!mono_before(now.mono, k->begin_at))
         keeper_begin_silences(k, now);

@@ -5,7 +5,7 @@
 #include "keeper/keeper_int.h"
 
 #include "alert/record.h"
-#include "wire/pb.h"
+#include "wire/varint.h"
 
 static const size_t SNAPSHOT_BYTES_MAX = (size_t)4 << 30, OWNER_BYTES_MAX = 256;
 
@@ -132,10 +132,9 @@ typedef bool load_fn(struct keeper *k, struct str bytes, struct err *err);
 static size_t load_what_is_whole(struct keeper *k, struct str file, load_fn *load)
 {
     size_t loaded = 0;
-    bool torn = false;
     struct str rest = file, record;
     struct err ignored;
-    while (pb_delimited(&rest, &record, &torn)) {
+    while (uvarint_take_str(&rest, &record)) {
         size_t n = file.n - rest.n;
         loaded += load(k, str_sub(file, 0, n), &ignored);
         file = str_from(file, n);

@@ -11,10 +11,10 @@
 static const int64_t TRY_AGAIN_MS = 60000;
 static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000, TOLD_BYTES = 1024 * 1024;
 
-static void next_phase(struct keeper *k, enum snapshot_phase next)
+static void next_phase(struct keeper *k)
 {
-    ASSERT(next == k->phase + 1); /* S2, S3: none is left out */
-    k->phase = next;
+    ASSERT(k->phase < SNAP_WRITING); /* S1: that one ends with its job */
+    k->phase++;
     k->cursor = 0;
     k->replica_cursor = 0;
     k->alert_cursor = 0;
@@ -27,7 +27,7 @@ void keeper_maintain(struct keeper *k)
         return;
     ASSERT(!k->job_out[KEEPER_SNAPSHOT]); /* S1 */
     k->fold_again = false;
-    next_phase(k, SNAP_GC_SILENCES);
+    next_phase(k);
     counter_add(&silence_store_stats(k->silences)->maintenance, 1);
     counter_add(&nflog_stats(k->nflog)->maintenance, 1);
 }
@@ -80,56 +80,48 @@ static void end_alerts(struct keeper *k, struct buf *out)
     alert_snapshot_end(out);
 }
 
-/* One slice; with the last one the files go to the disk. */
+/* One slice; true while the phase goes on. */
+static bool work_on_phase(struct keeper *k, struct keeper_now now, struct keeper_file *files)
+{
+    switch (k->phase) {
+    case SNAP_GC_SILENCES:
+        return silence_store_gc(k->silences, now.wall, &k->cursor, SLICE_RECORDS);
+    case SNAP_GC_NFLOG:
+        return nflog_gc(k->nflog, now.wall, &k->cursor, SLICE_RECORDS);
+    case SNAP_SETTLE:
+        return !is_settled(k);
+    case SNAP_SILENCES:
+        return silence_store_snapshot(k->silences, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_SILENCES].bytes);
+    case SNAP_NFLOG:
+        return k->replicas[1].encode(k->replicas[1].state, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_NFLOG].bytes);
+    case SNAP_ALERTS:
+        return encode_alerts(k, now);
+    case SNAP_TIMERS:
+        return dispatch_snapshot_timers(k->dispatch, now.mono, now.wall, &k->cursor, SLICE_SLOTS, &files[KEEPER_FILE_ALERTS].bytes);
+    case SNAP_IDLE:
+    case SNAP_WRITING:
+        break;
+    }
+    return true;
+}
+
+/* With the last slice the files go to the disk. */
 void keeper_snapshot_step(struct keeper *k, struct keeper_now now)
 {
     struct keeper_file *files = k->jobs[KEEPER_SNAPSHOT].files;
-    struct buf *alerts = &files[KEEPER_FILE_ALERTS].bytes;
-    switch (k->phase) {
-    case SNAP_GC_SILENCES:
-        if (silence_store_gc(k->silences, now.wall, &k->cursor, SLICE_RECORDS))
-            return;
-        histogram_observe(&silence_store_stats(k->silences)->gc_duration, stopwatch_seconds(k->phase_watch));
-        next_phase(k, SNAP_GC_NFLOG);
+    if (work_on_phase(k, now, files))
         return;
-    case SNAP_GC_NFLOG:
-        if (nflog_gc(k->nflog, now.wall, &k->cursor, SLICE_RECORDS))
-            return;
-        histogram_observe(&nflog_stats(k->nflog)->gc_duration, stopwatch_seconds(k->phase_watch));
+    k->phase_seconds[k->phase] = stopwatch_seconds(k->phase_watch);
+    if (k->phase == SNAP_GC_SILENCES) {
+        histogram_observe(&silence_store_stats(k->silences)->gc_duration, k->phase_seconds[k->phase]);
+    } else if (k->phase == SNAP_GC_NFLOG) {
+        histogram_observe(&nflog_stats(k->nflog)->gc_duration, k->phase_seconds[k->phase]);
         begin_encoding(k);
-        next_phase(k, SNAP_SETTLE);
-        return;
-    case SNAP_SETTLE:
-        if (is_settled(k))
-            next_phase(k, SNAP_SILENCES);
-        return;
-    case SNAP_SILENCES:
-        if (silence_store_snapshot(k->silences, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_SILENCES].bytes))
-            return;
-        k->encode_seconds[KEEPER_FILE_SILENCES] = stopwatch_seconds(k->phase_watch);
-        next_phase(k, SNAP_NFLOG);
-        return;
-    case SNAP_NFLOG:
-        if (k->replicas[1].encode(k->replicas[1].state, &k->replica_cursor, SLICE_BYTES, &files[KEEPER_FILE_NFLOG].bytes))
-            return;
-        k->encode_seconds[KEEPER_FILE_NFLOG] = stopwatch_seconds(k->phase_watch);
-        next_phase(k, SNAP_ALERTS);
-        return;
-    case SNAP_ALERTS:
-        if (!encode_alerts(k, now))
-            next_phase(k, SNAP_TIMERS);
-        return;
-    case SNAP_TIMERS:
-        if (dispatch_snapshot_timers(k->dispatch, now.mono, now.wall, &k->cursor, SLICE_SLOTS, alerts))
-            return;
-        end_alerts(k, alerts);
-        next_phase(k, SNAP_WRITING);
+    } else if (k->phase == SNAP_TIMERS) {
+        end_alerts(k, &files[KEEPER_FILE_ALERTS].bytes);
         keeper_post(k, now, KEEPER_SNAPSHOT);
-        return;
-    case SNAP_IDLE:
-    case SNAP_WRITING:
-        return;
     }
+    next_phase(k);
 }
 
 void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper_job *job)
@@ -147,8 +139,8 @@ void keeper_snapshot_done(struct keeper *k, struct keeper_now now, struct keeper
     } else {
         gauge_set(&sil->snapshot_size, (double)job->files[KEEPER_FILE_SILENCES].bytes.n);
         gauge_set(&nfl->snapshot_size, (double)job->files[KEEPER_FILE_NFLOG].bytes.n);
-        histogram_observe(&sil->snapshot_duration, k->encode_seconds[KEEPER_FILE_SILENCES] + job->seconds / KEEPER_FILES);
-        histogram_observe(&nfl->snapshot_duration, k->encode_seconds[KEEPER_FILE_NFLOG] + job->seconds / KEEPER_FILES);
+        histogram_observe(&sil->snapshot_duration, k->phase_seconds[SNAP_SILENCES] + job->seconds / KEEPER_FILES);
+        histogram_observe(&nfl->snapshot_duration, k->phase_seconds[SNAP_NFLOG] + job->seconds / KEEPER_FILES);
     }
     for (size_t i = 0; i < KEEPER_FILES; i++)
         buf_deinit(&job->files[i].bytes); /* idle memory counts; maintenance is rare */

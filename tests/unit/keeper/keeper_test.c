@@ -345,6 +345,42 @@ static void alerts_of_which_nothing_is_written_are_answered_at_once(void **state
     end(&w);
 }
 
+static void a_node_that_is_alone_has_no_news_and_keeps_none(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    w.options.clustered = false;
+    start(&w);
+    say(&w, 1, HOUR_MS);
+    EXPECT(&w, "@0 alert 0 fires; write(whole); ok");
+    assert_int_equal(alert_store_voice_news(keeper_alerts(w.k))->n, 0);
+    assert_int_equal(keeper_out(w.k)->arena.used_bytes, 0);
+    end(&w);
+}
+
+static void effects_that_were_not_taken_yet_are_not_noted_again_and_go_with_a_reset(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    configure(&w, 1);
+    put_alert(&w, "A", HOUR_MS);
+    run(&w, 29999, true);
+    w.now_ms++;
+    step(&w);
+    const struct notify_result result = { .attempt = w.attempt, .verdict = SEND_DONE };
+    w.attempt = 0;
+    run(&w, 10, true);
+    forget(&w);
+    keeper_feed(w.k, now(&w), &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result });
+    keeper_feed(w.k, now(&w), NULL);
+    end_turn(&w);
+    EXPECT(&w, "@30010 write(nflog timers)");
+    assert_true(keeper_out(w.k)->arena.used_bytes == 0 && keeper_out(w.k)->notify.n == 0);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -363,6 +399,8 @@ int main(void)
         cmocka_unit_test(a_keeper_that_stops_refuses_asks_and_is_done_after_a_snapshot),
         cmocka_unit_test(at_the_end_alerts_that_wait_are_taken_and_commands_refused),
         cmocka_unit_test(alerts_of_which_nothing_is_written_are_answered_at_once),
+        cmocka_unit_test(a_node_that_is_alone_has_no_news_and_keeps_none),
+        cmocka_unit_test(effects_that_were_not_taken_yet_are_not_noted_again_and_go_with_a_reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

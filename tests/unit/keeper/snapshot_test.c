@@ -215,6 +215,46 @@ static void a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again(void **
     end(&w);
 }
 
+static void a_keeper_can_be_freed_after_any_step_of_a_snapshot_and_loses_nothing(void **state)
+{
+    (void)state;
+    for (int steps = 0; steps < 7; steps++) {
+        struct world w;
+        begin_every(&w, 5000);
+        make_silence(&w, 0);
+        hear(&w, "nfl", peer_entries(&w, 0, 1, 0));
+        put_alert(&w, "A", HOUR_MS);
+        run(&w, 4999, true);
+        w.now_ms++;
+        for (int i = 0; i < steps; i++)
+            step(&w);
+        restart(&w, 0);
+        assert_true(count(&w) == 1 && nflog_count(keeper_nflog(w.k)) == 1 && alerts_count(&w) == 1);
+        end(&w);
+    }
+}
+
+static double sum_of(const struct histogram *h)
+{
+    return f64_from_bits(h->sum_bits);
+}
+
+static void each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_every(&w, 5000);
+    for (int round = 1; round <= 2; round++) {
+        run(&w, 5000, false);
+        assert_true(w.jobs[0]->seconds == 0);
+        w.jobs[0]->seconds = 3e6;
+        run_job(&w);
+        assert_int_equal((int64_t)(sum_of(&silence_store_stats(keeper_silences(w.k))->snapshot_duration) / 1e4 + 0.5), 100 * round);
+        assert_int_equal((int64_t)(sum_of(&nflog_stats(keeper_nflog(w.k))->snapshot_duration) / 1e4 + 0.5), 100 * round);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -227,6 +267,8 @@ int main(void)
         cmocka_unit_test(a_snapshot_that_began_before_the_disk_was_well_is_made_again),
         cmocka_unit_test(a_step_encodes_two_thousand_alerts_at_most),
         cmocka_unit_test(a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again),
+        cmocka_unit_test(a_keeper_can_be_freed_after_any_step_of_a_snapshot_and_loses_nothing),
+        cmocka_unit_test(each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
