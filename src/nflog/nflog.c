@@ -439,16 +439,15 @@ bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t coun
 
 static bool check(struct str bytes, struct err *err)
 {
-    bool failed = false;
     struct str record;
     struct parsed p;
-    while (pb_delimited(&bytes, &record, &failed)) {
+    while (uvarint_take_str(&bytes, &record)) {
         if (record.n > NFLOG_RECORD_BYTES_MAX)
             return err_set(err, ERR_CORRUPT, "notification log entry too large: %zu bytes", record.n);
         if (!parse_record(record, &p, err))
             return false;
     }
-    return failed ? err_set(err, ERR_CORRUPT, "notification log: truncated message") : true;
+    return bytes.n == 0 || err_set(err, ERR_CORRUPT, "notification log: truncated message");
 }
 
 /* Takes the record if it is news by upstream's rule. */
@@ -477,10 +476,9 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
 {
     struct nflog *l = state;
     struct str rest = bytes, record;
-    bool failed = false;
     for (size_t n = 0; n < records_max; n++) {
         const char *begin = rest.p;
-        if (!pb_delimited(&rest, &record, &failed))
+        if (!uvarint_take_str(&rest, &record))
             return bytes.n;
         if (!merge_record(l, record, false, now))
             continue;
@@ -514,10 +512,9 @@ bool nflog_load(struct nflog *l, struct str bytes, struct err *err)
 {
     if (!check(bytes, err))
         return false;
-    bool failed = false;
     struct str record;
-    while (pb_delimited(&bytes, &record, &failed))
+    while (uvarint_take_str(&bytes, &record))
         merge_record(l, record, true, WIRE_TIME_ZERO);
-    ASSERT(!failed); /* check() */
+    ASSERT(bytes.n == 0); /* check() */
     return true;
 }

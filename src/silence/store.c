@@ -14,7 +14,6 @@
 #include "base/utf8.h"
 #include "crypto/ids.h"
 #include "regex/effort.h"
-#include "wire/pb.h"
 #include "wire/pb_time.h"
 #include "wire/varint.h"
 
@@ -115,7 +114,7 @@ void silence_store_fresh_done(struct silence_store *st)
 static struct entry *put(struct silence_store *st, const struct silence *value, struct wire_time expires_at)
 {
     struct entry *e = map_get(&st->by_id, value->id);
-    bool lasts_longer = false;
+    bool mutes_more = true; /* an alert that was asked while it was expired does not remember it */
     st->version++;
     if (e && (e->value->uncompiled != value->uncompiled || /* a matcher of an unknown type looks like `=` */
               !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
@@ -129,10 +128,9 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
         st->places[e->at] = e;
     } else {
         map_remove(&st->by_id, value->id); /* its key belongs to the value that goes */
-        lasts_longer = wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
+        mutes_more = e->spots_count == 0 || wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
         silence_release(e->value);
     }
-    bool was_indexed = e->spots_count > 0;
     e->value = value;
     e->expires_at = expires_at;
     const struct entry *twin = map_put(&st->by_id, value->id, e);
@@ -140,7 +138,7 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
     ASSERT(st->by_id.count + st->free_count == st->places_count);
     silence_index_add(&st->index, e);
     ASSERT(value->inert == (e->spots_count == 0)); /* S2 */
-    if (!was_indexed || lasts_longer) /* an alert that was asked while it was expired does not remember it */
+    if (mutes_more)
         fresh_add(st, e);
     return e;
 }
@@ -493,12 +491,11 @@ bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cu
 
 static bool check(struct str bytes, struct err *err)
 {
-    bool failed = false;
     struct str record;
-    while (pb_delimited(&bytes, &record, &failed))
+    while (uvarint_take_str(&bytes, &record))
         if (!silence_record_check(record, err))
             return false;
-    return failed ? err_set(err, ERR_CORRUPT, "silences: truncated message") : true;
+    return bytes.n == 0 || err_set(err, ERR_CORRUPT, "silences: truncated message");
 }
 
 /* As how many ordinary ones a silence counts in a slice. */
@@ -534,9 +531,8 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
     struct silence_store *st = state;
     struct str rest = bytes, record;
     struct buf framed = { 0 };
-    bool failed = false;
     for (size_t weight = 0; weight < records_max;) {
-        if (!pb_delimited(&rest, &record, &failed)) {
+        if (!uvarint_take_str(&rest, &record)) {
             rest = STR_EMPTY;
             break;
         }
@@ -590,9 +586,8 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
 {
     if (!check(bytes, err))
         return false;
-    bool failed = false;
     struct str record;
-    while (pb_delimited(&bytes, &record, &failed)) {
+    while (uvarint_take_str(&bytes, &record)) {
         struct err why = { 0 };
         size_t weight = 0;
         const struct entry *e = merge_record(st, record, true, WIRE_TIME_ZERO, &weight, &why);
@@ -602,7 +597,7 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
         if (bad)
             bad(arg, e->value->id, &why);
     }
-    ASSERT(!failed); /* check() */
+    ASSERT(bytes.n == 0); /* check() */
     return true;
 }
 

@@ -1158,6 +1158,18 @@ static void a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silen
     end(&w);
 }
 
+static void one_matcher_more_than_8192_in_all_sets_is_refused(void **state)
+{
+    (void)state;
+    static struct matcher v[SILENCE_MATCHERS_MAX / 2];
+    struct world w;
+    begin(&w);
+    const struct silence_spec spec = { .sets = (struct matchers[]){ { v, 1 }, { v, ARRAY_LEN(v) } }, .sets_count = 2, .ends_at = at(9) };
+    assert_false(silence_store_set(w.st, at(0), &spec, &w.rng, w.id, &w.changes, &w.err));
+    assert_string_equal(w.err.text, "invalid silence: too many matchers or annotations");
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1205,6 +1217,7 @@ int main(void)
         cmocka_unit_test(walks_pass_over_the_places_of_what_was_collected),
         cmocka_unit_test(a_refusal_quotes_256_bytes_and_no_bytes_end_the_process),
         cmocka_unit_test(a_peer_hears_each_record_by_itself_and_one_more_set_is_another_silence),
+        cmocka_unit_test(one_matcher_more_than_8192_in_all_sets_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
