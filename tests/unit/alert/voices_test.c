@@ -270,6 +270,19 @@ static void a_source_beyond_the_64th_is_no_news(void **state)
     alert_store_free(st);
 }
 
+static void a_peers_end_ends_the_voices_that_were_heard_first_and_last(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    struct alert_slot *s;
+    (void)say(st, NOBODY, 1, 900);
+    assert_false(peer_hears(st, A, 2, 900) || peer_hears(st, B, 2, 900));
+    assert_int_equal(alert_store_merge_times(st, at(5), alert_store_at(st, 0)->fp, at(5), at(5), &s), ALERT_CHANGED);
+    (void)say(st, 3, 6, 900);
+    assert_int_equal(say(st, 3, 8, 8), ALERT_RESOLVED);
+    alert_store_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -289,6 +302,7 @@ int main(void)
         cmocka_unit_test(an_end_that_another_voice_gave_is_no_timeout_and_brings_nothing_back),
         cmocka_unit_test(a_dead_source_ends_only_what_it_alone_kept_firing),
         cmocka_unit_test(a_source_beyond_the_64th_is_no_news),
+        cmocka_unit_test(a_peers_end_ends_the_voices_that_were_heard_first_and_last),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
