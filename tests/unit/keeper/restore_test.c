@@ -367,6 +367,28 @@ static void the_lock_file_of_another_user_locks_all_the_same(void **state)
     end(&w);
 }
 
+static void what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_holds(void **state)
+{
+    (void)state;
+    for (int snapshot = 0; snapshot < 2; snapshot++) {
+        const uint64_t groups = snapshot ? (1 << 17) + 1 : 2;
+        struct world w;
+        begin(&w);
+        put_alert(&w, "A", 0);
+        const struct alert_slot *s = slot_of(&w, "A");
+        for (uint64_t group = 0; group < groups; group++)
+            alert_store_tell(keeper_alerts(w.k), s, group);
+        keeper_feed(w.k, now(&w), NULL);
+        end_turn(&w);
+        run(&w, 10, true);
+        restart_from(&w, snapshot, 0);
+        s = slot_of(&w, "A");
+        for (uint64_t group = 0; group <= groups; group++)
+            assert_int_equal(alert_store_was_told(keeper_alerts(w.k), s, group), group < groups);
+        end(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -387,6 +409,7 @@ int main(void)
         cmocka_unit_test(the_names_that_lead_to_a_new_folder_outlast_a_power_failure),
         cmocka_unit_test(names_are_synced_upwards_as_far_as_that_is_allowed),
         cmocka_unit_test(the_lock_file_of_another_user_locks_all_the_same),
+        cmocka_unit_test(what_groups_have_told_comes_back_also_if_it_is_more_than_a_record_holds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
