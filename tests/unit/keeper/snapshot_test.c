@@ -183,6 +183,78 @@ static void a_snapshot_that_began_before_the_disk_was_well_is_made_again(void **
     }
 }
 
+static void a_step_encodes_two_thousand_alerts_at_most(void **state)
+{
+    (void)state;
+    size_t steps[2];
+    for (size_t more = 0; more < 2; more++) {
+        struct world w;
+        begin_every(&w, 5000);
+        ask_alerts(&w, alerts_of(&w, 1999 + more, HOUR_MS), 1999 + more);
+        run(&w, 4999, true);
+        w.steps = 0;
+        run(&w, 1, true);
+        steps[more] = w.steps;
+        end(&w);
+    }
+    assert_int_equal(steps[1], steps[0] + 1); /* the last finds that there are no more */
+}
+
+static void a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_every(&w, 500);
+    leave_room(&w, 0);
+    ask_silence(&w, STR_EMPTY, 0);
+    run(&w, 0, true);
+    forget(&w);
+    run(&w, 999, true);
+    EXPECT(&w, "@500 snapshot");
+    assert_int_equal(counter_get(&nflog_stats(keeper_nflog(w.k))->maintenance_errors), 1);
+    end(&w);
+}
+
+static void a_keeper_can_be_freed_after_any_step_of_a_snapshot_and_loses_nothing(void **state)
+{
+    (void)state;
+    for (int steps = 0; steps < 7; steps++) {
+        struct world w;
+        begin_every(&w, 5000);
+        make_silence(&w, 0);
+        hear(&w, "nfl", peer_entries(&w, 0, 1, 0));
+        put_alert(&w, "A", HOUR_MS);
+        run(&w, 4999, true);
+        w.now_ms++;
+        for (int i = 0; i < steps; i++)
+            step(&w);
+        restart(&w, 0);
+        assert_true(count(&w) == 1 && nflog_count(keeper_nflog(w.k)) == 1 && alerts_count(&w) == 1);
+        end(&w);
+    }
+}
+
+static double sum_of(const struct histogram *h)
+{
+    return f64_from_bits(h->sum_bits);
+}
+
+static void each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_every(&w, 5000);
+    for (int round = 1; round <= 2; round++) {
+        run(&w, 5000, false);
+        assert_true(w.jobs[0]->seconds == 0);
+        w.jobs[0]->seconds = 3e6;
+        run_job(&w);
+        assert_int_equal((int64_t)(sum_of(&silence_store_stats(keeper_silences(w.k))->snapshot_duration) / 1e4 + 0.5), 100 * round);
+        assert_int_equal((int64_t)(sum_of(&nflog_stats(keeper_nflog(w.k))->snapshot_duration) / 1e4 + 0.5), 100 * round);
+    }
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -193,6 +265,10 @@ int main(void)
         cmocka_unit_test(a_snapshot_may_take_its_time_and_none_begins_meanwhile),
         cmocka_unit_test(a_snapshot_that_fails_keeps_the_journal_and_is_tried_again_after_a_minute),
         cmocka_unit_test(a_snapshot_that_began_before_the_disk_was_well_is_made_again),
+        cmocka_unit_test(a_step_encodes_two_thousand_alerts_at_most),
+        cmocka_unit_test(a_snapshot_that_fails_on_a_disk_in_trouble_is_not_told_again),
+        cmocka_unit_test(a_keeper_can_be_freed_after_any_step_of_a_snapshot_and_loses_nothing),
+        cmocka_unit_test(each_file_is_counted_a_third_of_the_time_that_this_snapshot_took_on_the_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
