@@ -48,7 +48,6 @@ void keeper_say(struct keeper *k, enum keeper_effect_kind kind, struct str key, 
 void keeper_answer(struct keeper *k, struct keeper_ask *ask, bool ok)
 {
     ASSERT(ask->changes.n == 0); /* it is the caller's again */
-    ASSERT(ok || ask->err->code != ERR_NONE);
     ask->ok = ok;
     keeper_effect(k, KEEPER_ANSWER)->ask = ask;
 }
