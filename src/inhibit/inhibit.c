@@ -50,7 +50,6 @@ struct inhibitor {
     struct alert_store *alerts;
     uint64_t stamp;
     struct memo *memos;
-    size_t sources;
     struct place *scratch; /* rules_count of them */
     struct arena labels;   /* of the alert that is looked at */
 };
@@ -128,8 +127,9 @@ static struct memo *memo_new(struct inhibitor *in, struct alert_slot *s)
 
 static void memo_free(struct memo *m)
 {
+    ASSERT(m->slot->memo[ALERT_MEMO_INHIBIT] == m); /* I4 */
     for (size_t i = 0; i < m->n; i++) {
-        ASSERT(!m->v[i].cached);
+        ASSERT(!m->v[i].cached); /* I1 */
         spot_release(m->v[i].spot);
     }
     *(m->prev ? &m->prev->next : &m->owner->memos) = m->next;
@@ -150,7 +150,6 @@ static void memo_uncache(struct memo *m)
         ASSERT(s->refs > 1); /* I1 */
         p->cached = false;
         p->spot->source = NULL;
-        in->sources--;
         alert_slot_release(in->alerts, s);
     }
     alert_slot_release(in->alerts, s);
@@ -192,7 +191,6 @@ static void slot_ended(void *arg, struct alert_slot *s)
     void *word = s->memo[ALERT_MEMO_INHIBIT];
     if (!memo_is_word(word))
         memo_free(word);
-    s->memo[ALERT_MEMO_INHIBIT] = NULL;
 }
 
 /* ---- Life cycle ---- */
@@ -223,33 +221,27 @@ bool inhibitor_retire(struct inhibitor *in, size_t alerts_max)
         memo_forget(in->memos);
     if (in->memos)
         return true;
-    inhibitor_free(in);
-    return false;
-}
-
-void inhibitor_free(struct inhibitor *in)
-{
-    if (!in)
-        return;
-    while (in->memos)
-        memo_forget(in->memos);
-    ASSERT(in->sources == 0);
     for (size_t i = 0; i < in->rules_count; i++) {
-        ASSERT(in->rules[i].spots.count == 0);
+        ASSERT(in->rules[i].spots.count == 0); /* I3 */
         map64_deinit(&in->rules[i].spots);
     }
     mem_free(in->rules);
     mem_free(in->scratch);
     arena_deinit(&in->labels);
     mem_free(in);
+    return false;
+}
+
+void inhibitor_free(struct inhibitor *in)
+{
+    if (in)
+        inhibitor_retire(in, SIZE_MAX);
 }
 
 /* ---- Sources and targets ---- */
 
 static void spot_offer(struct spot *spot, const struct place *p, struct alert_slot *s)
 {
-    if (spot->source == s)
-        return;
     if (spot->source && wire_time_cmp(spot->source->ends_at, s->ends_at) > 0)
         return; /* the one that is named lasts longer */
     ASSERT(p->cached); /* I2 */
@@ -260,16 +252,13 @@ static void spot_offer(struct spot *spot, const struct place *p, struct alert_sl
 void inhibitor_put(struct inhibitor *in, struct alert_slot *s)
 {
     struct memo *m = memo_of(in, s);
-    if (!m)
-        return;
-    for (size_t i = 0; i < m->n; i++) {
+    for (size_t i = 0; m && i < m->n; i++) {
         struct place *p = &m->v[i];
         if (!p->source)
             continue;
         if (!p->cached) {
             p->cached = true;
             alert_slot_retain(s);
-            in->sources++;
         }
         spot_offer(p->spot, p, s);
     }
@@ -288,6 +277,8 @@ static const struct place *muting_place(struct inhibitor *in, struct wire_time n
             continue; /* what may be over goes on muting what it did, but nothing new */
         if (p->source && spot->source_is_target)
             continue; /* both sides of both alerts match: neither inhibits the other */
+        ASSERT(spot->source != s);
+        ASSERT(spot->source->refs > 0); /* I1, I2 */
         return p;
     }
     return NULL;
@@ -311,12 +302,8 @@ void inhibitor_gc(struct inhibitor *in, struct wire_time now)
 {
     for (struct memo *m = in->memos, *next; m; m = next) {
         next = m->next;
+        ASSERT(m->owner == in); /* I4 */
         if (alert_slot_state(m->slot, now) == ALERT_RESOLVED)
             memo_uncache(m);
     }
-}
-
-size_t inhibitor_sources_count(const struct inhibitor *in)
-{
-    return in->sources;
 }

@@ -50,6 +50,5 @@ bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_sl
 const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now, struct alert_slot *s);
 /* Drops sources that ended (every 15 minutes). A few microseconds per source. */
 void inhibitor_gc(struct inhibitor *in, struct wire_time now);
-size_t inhibitor_sources_count(const struct inhibitor *in);
 
 #endif

@@ -57,6 +57,16 @@ static bool muted(struct world *w, struct alert_slot *s, int64_t now)
     return inhibitor_query(w->in, at(now), s, &by);
 }
 
+/* Each rule that keeps an alert as a source holds it once. */
+static size_t sources_count(const struct world *w)
+{
+    size_t n = 0;
+    const struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(w->alerts, &i)) != NULL;)
+        n += s->refs;
+    return n;
+}
+
 static void source_mutes_target_until_it_ends(void **state)
 {
     (void)state;
@@ -132,7 +142,7 @@ static void collection_empties_the_slot_of_its_values_even_if_another_was_named(
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
     assert_true(muted(&w, t, 50));
     inhibitor_gc(w.in, at(100)); /* "short" goes, and takes the index entry that names "long" */
-    assert_int_equal(inhibitor_sources_count(w.in), 1);
+    assert_int_equal(sources_count(&w), 1);
     assert_false(muted(&w, t, 100));
     put(&w, "long", "1", "", "", 900, 101); /* received again: indexed again */
     assert_true(muted(&w, t, 101));
@@ -148,10 +158,11 @@ static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(voi
     uint32_t cursor = 0;
     alert_store_gc(w.alerts, at(100), &cursor, 100);
     assert_false(s->listed);
-    assert_int_equal(inhibitor_sources_count(w.in), 1); /* its own copy, as upstream */
+    const fingerprint fp = s->fp;
+    assert_ptr_equal(alert_store_get(w.alerts, fp), s); /* its own copy, as upstream */
     assert_true(muted(&w, t, 99));
     inhibitor_gc(w.in, at(100));
-    assert_int_equal(inhibitor_sources_count(w.in), 0); /* and the slot is gone with it */
+    assert_null(alert_store_get(w.alerts, fp));
     end(&w);
 }
 
@@ -228,7 +239,7 @@ static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule
     assert_ptr_equal(inhibitor_rule(w.in, at(1), here), &rules[1]);
     assert_ptr_equal(inhibitor_rule(w.in, at(1), there), &rules[2]);
     assert_null(inhibitor_rule(w.in, at(1), second));
-    assert_int_equal(inhibitor_sources_count(w.in), 2 + 3 * 2);
+    assert_int_equal(sources_count(&w), 2 + 3 * 2);
     end(&w);
 }
 
@@ -247,7 +258,7 @@ static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void
     w.in = inhibitor_new(&w.rule, 1, w.alerts);
     assert_false(muted(&w, t, 10));
     inhibitor_put(w.in, taken);
-    assert_true(inhibitor_sources_count(old) == 1 && taken->refs == 1);
+    assert_true(left->refs == 1 && taken->refs == 1);
     assert_true(inhibitor_retire(old, 1));
     assert_false(inhibitor_retire(old, 1));
     assert_true(left->refs == 0 && muted(&w, t, 10));
