@@ -48,17 +48,14 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
 {
     struct dispatch *d = MEM_NEW(struct dispatch);
     d->options = *options;
-    d->rng = options->rng;
     d->alerts = alerts;
     d->silences = silences;
-    d->log = log;
     d->silencer = silencer_new(silences, alerts);
     struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics, options->events };
-    d->notifier = notifier_new(&no, alerts, d->silencer, log, &d->rng);
+    d->notifier = notifier_new(&no, alerts, d->silencer, log, &d->options.rng);
     d->start_at = mono_add(now, options->start_delay_ms);
     d->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
-    d->grace_until = d->expected = MONO_NEVER;
-    d->wall_ahead_ms = INT64_MAX / 2; /* no step yet */
+    d->grace_until = MONO_NEVER;
     arena_init(&d->scratch, ARENA_NO_LIMIT);
     d->pool = dispatch_view_pool_new();
     metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
@@ -80,6 +77,7 @@ static void free_generation(struct dispatch *d)
 {
     if (d->phase == PHASE_IDLE)
         return;
+    ASSERT(d->groups_count == 0); /* they point into the tree */
     for (size_t i = 0; i < route_tree_count(d->config.routes); i++)
         map64_deinit(&d->by_route[i]);
     mem_free(d->by_route);
@@ -89,29 +87,25 @@ static void free_generation(struct dispatch *d)
     d->old_inhibitors[d->old_inhibitors_count++] = d->inhibitor;
     route_tree_release(d->config.routes);
     notify_receivers_release(d->config.receivers);
-    d->by_route = NULL;
-    d->router = NULL;
-    d->inhibitor = NULL;
 }
 
 /* All groups leave the timers and the queue and wait in `retired` to be let go; their flushes are abandoned at once. */
 static void retire_groups(struct dispatch *d, struct notify_out *out)
 {
+    d->retired = mem_realloc_array(d->retired, d->retired_count + d->groups_count, sizeof(struct group *));
     for (size_t i = 0; i < d->groups_count; i++) {
-        struct group *g = d->groups[i];
+        struct group *g = d->retired[d->retired_count++] = d->groups[i];
+        ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
         g->tick = g->due ? g->tick : g->flush ? d->now : g->timer.deadline;
         timer_disarm(&d->timers, &g->timer);
-        g->queued = g->due = false;
+        g->queued = false;
         if (g->flush)
             notifier_abandon(d->notifier, g->flush, out);
         g->flush = NULL;
     }
+    ASSERT(d->timers.count == 0);
     d->stamp = (uint32_t)alert_store_stamp(d->alerts);
     d->due_first = d->due_last = NULL;
-    d->retired = mem_realloc_array(d->retired, d->retired_count + d->groups_count, sizeof(struct group *));
-    if (d->groups_count)
-        memcpy(d->retired + d->retired_count, d->groups, d->groups_count * sizeof(struct group *));
-    d->retired_count += d->groups_count;
     d->groups_count = 0;
     d->version++;
 }
@@ -121,8 +115,7 @@ static void forget_memos(struct dispatch *d)
 {
     struct alert_slot *s;
     for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;)
-        if (s->memo[ALERT_MEMO_DISPATCH])
-            dispatch_group_memo_end(NULL, s);
+        dispatch_group_memo_end(NULL, s);
     for (size_t i = 0; i < d->memos_count; i++)
         mem_free(d->memos[i]);
     mem_free(d->memos);
@@ -153,8 +146,7 @@ void dispatch_free(struct dispatch *d)
     arena_deinit(&d->scratch);
     buf_deinit(&d->text);
     buf_deinit(&d->timer_news);
-    metric_stats_deinit(d->options.group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
-                        dispatch_metrics_count, &d->stats);
+    metric_stats_deinit(dispatch_metrics, dispatch_metrics_count, &d->stats); /* both tables have the same fields */
     mem_free(d);
 }
 
@@ -200,22 +192,25 @@ static enum alert_change take_alert(struct dispatch *d, struct dispatch_alert *a
     return alert_store_merge_times(d->alerts, d->wall, a->times.fp, a->times.ends_at, a->times.updated_at, &a->slot);
 }
 
+static void take_in(struct dispatch *d, struct alert_slot *s)
+{
+    ASSERT(s->listed); /* D2 */
+    inhibitor_put(d->inhibitor, s);
+    dispatch_group_route(d, s);
+}
+
 static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bool from_peer, struct notify_out *out)
 {
     struct stopwatch watch = stopwatch_start();
     for (size_t i = 0; i < n; i++) {
-        v[i].slot = NULL;
         v[i].change = take_alert(d, &v[i], from_peer);
         if (v[i].change == ALERT_REFUSED)
             notify_out_add(out, NOTIFY_NOTICE)->notice =
                 (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REFUSED, .err = STR("alert limit reached") };
         if (v[i].change == ALERT_NEW)
             events_alert_created(d->options.events, d->wall, v[i].slot->value, v[i].slot->ends_at);
-        if (!v[i].slot || v[i].change == ALERT_OLDER || d->phase == PHASE_IDLE || d->phase == PHASE_STOPPED)
-            continue;
-        inhibitor_put(d->inhibitor, v[i].slot);
-        if (!dispatch_group_is_routed(d, v[i].slot))
-            dispatch_group_route(d, v[i].slot);
+        if (v[i].slot && v[i].change != ALERT_OLDER && d->phase != PHASE_IDLE && d->phase != PHASE_STOPPED)
+            take_in(d, v[i].slot);
     }
     if (n == 0 || d->phase == PHASE_IDLE)
         return;
@@ -278,6 +273,7 @@ static void heard(struct dispatch *d)
     notifier_hold(d->notifier, d->now, false);
 }
 
+/* The first step seems to end one, when there is nobody to hear and nothing to hold as yet. */
 static bool was_paused(struct dispatch *d)
 {
     int64_t ahead_ms = wire_time_to_ms(d->wall) - d->now.ms, jump_ms = ahead_ms - d->wall_ahead_ms;
@@ -335,38 +331,31 @@ static void sort_free_memory(void)
 /* What old generations left behind; true if there was any. */
 static bool retire_slice(struct dispatch *d)
 {
-    if (d->retired_count == 0 && d->old_inhibitors_count) {
-        if (!inhibitor_retire(d->old_inhibitors[d->old_inhibitors_count - 1], SLICE))
-            d->old_inhibitors_count--;
-        sort_free_memory();
-        return true;
-    }
-    bool any = d->retired_count > 0;
-    size_t work = 0;
-    while (d->retired_count && work < SLICE) {
+    if (d->retired_count == 0 && d->old_inhibitors_count == 0)
+        return false;
+    if (d->retired_count == 0 && !inhibitor_retire(d->old_inhibitors[d->old_inhibitors_count - 1], SLICE))
+        d->old_inhibitors_count--;
+    for (size_t work = 0; d->retired_count && work < SLICE;) {
         struct group *g = d->retired[--d->retired_count];
         work += GROUP_COST + g->members.count;
         dispatch_group_let_go(d, g);
     }
-    if (any)
-        sort_free_memory();
-    return any;
+    sort_free_memory();
+    return true;
 }
 
 static void load_slice(struct dispatch *d)
 {
-    struct alert_slot *s;
+    ASSERT(d->retired_count == 0); /* their timers are remembered for the groups that are made now */
     for (size_t i = 0; i < LOAD_SLICE; i++) {
-        s = alert_store_next(d->alerts, &d->load_cursor);
+        struct alert_slot *s = alert_store_next(d->alerts, &d->load_cursor);
         if (!s) {
             d->phase = PHASE_RUNNING;
             if (d->grace_over) /* after a start, late alerts still find their groups' timers */
                 free_restored(d);
             return;
         }
-        inhibitor_put(d->inhibitor, s);
-        if (!dispatch_group_is_routed(d, s))
-            dispatch_group_route(d, s);
+        take_in(d, s);
     }
 }
 
@@ -388,6 +377,7 @@ static struct group *next_due(struct dispatch *d)
 
 static void flush_slice(struct dispatch *d)
 {
+    ASSERT(d->retired_count == 0 && d->old_inhibitors_count == 0); /* D1: loading comes after them */
     size_t work = 0;
     struct group *g;
     while (work < SLICE && (g = next_due(d)) != NULL) {
@@ -414,7 +404,8 @@ static void housekeeping(struct dispatch *d)
         d->grace_begun = true;
         d->grace_until = mono_add(d->now, d->config.resolve_timeout_ms);
     }
-    if (d->grace_begun && !d->grace_over && !mono_before(d->now, d->grace_until)) {
+    if (!mono_before(d->now, d->grace_until)) {
+        ASSERT(d->grace_begun && !d->grace_over);
         d->grace_over = true;
         d->grace_until = MONO_NEVER;
         alert_store_release_held(d->alerts);
@@ -459,17 +450,15 @@ mono_ms dispatch_next_turn(const struct dispatch *d)
 
 mono_ms dispatch_deadline(const struct dispatch *d)
 {
-    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->hearing, delayed = mono_before(d->now, d->start_at);
-    bool busy = d->retired_count || d->old_inhibitors_count || d->phase == PHASE_LOADING || silencer_pending(d->silencer) ||
-                (d->due_first && may_flush && !delayed);
-    if (busy)
+    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->hearing;
+    if (d->phase == PHASE_LOADING || silencer_pending(d->silencer) || (d->due_first && may_flush))
         return (mono_ms){ 0 };
     mono_ms at = mono_min(notifier_deadline(d->notifier), mono_min(d->grace_until, d->inhibit_gc_at));
     if (d->hearing)
         at = mono_min(at, d->hear_until);
     if (!may_flush)
         return at; /* an event will open the gate */
-    return mono_min(at, delayed ? d->start_at : timer_next(&d->timers));
+    return mono_min(at, mono_before(d->now, d->start_at) ? d->start_at : timer_next(&d->timers));
 }
 
 bool dispatch_loaded(const struct dispatch *d)
@@ -512,6 +501,7 @@ bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire
     struct buf record = { 0 };
     for (size_t i = 0; i < groups_max && *cursor < d->groups_count; i++) {
         const struct group *g = d->groups[(*cursor)++];
+        ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
         mono_ms tick = g->due ? g->tick : g->flush || g->failed ? now : g->timer.deadline;
         struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms), g->flushed };
         buf_reset(&record);

@@ -62,11 +62,9 @@ struct dispatch {
     struct dispatch_options options;
     struct alert_store *alerts;
     struct silence_store *silences;
-    struct nflog *log;
     struct silencer *silencer;
     struct history *history; /* NULL: none */
     struct notifier *notifier;
-    struct rng rng;
 
     /* The generation: all that a configuration made. */
     struct dispatch_config config;
@@ -125,7 +123,6 @@ struct restored_timer {
 
 /* Puts an alert into the groups of its routes where it is not in yet; makes groups. */
 void dispatch_group_route(struct dispatch *d, struct alert_slot *s);
-bool dispatch_group_is_routed(const struct dispatch *d, const struct alert_slot *s);
 void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick);
 struct group *dispatch_group_pop_due(struct dispatch *d);
 void dispatch_group_start_flush(struct dispatch *d, struct group *g);

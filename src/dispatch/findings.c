@@ -23,11 +23,9 @@ static struct str muted_by(struct dispatch *d, const struct group *g, struct ale
         buf_printf(&d->text, "by silence %.*s of %.*s", STR_ARG(id), STR_ARG(silence->created_by));
     } else if (inhibitor_query(d->inhibitor, d->wall, s, &source)) {
         const struct alert_slot *by = alert_store_get(d->alerts, source);
+        ASSERT(by); /* the inhibitor holds a reference */
         buf_c(&d->text, "by an inhibition rule, because of ");
-        if (by)
-            labels_write(&d->text, alert_labels(by->value, &d->scratch));
-        else
-            fingerprint_write(&d->text, source);
+        labels_write(&d->text, alert_labels(by->value, &d->scratch));
     } else if (g->muted_by_count) {
         buf_printf(&d->text, "for %.*s by the time interval %.*s", STR_ARG(g->route->receiver), STR_ARG(g->muted_by[0]));
     }

@@ -10,9 +10,10 @@
  *     reference of the slot.
  * G3  A group has at most one flush under way. A timer that fires meanwhile makes it due, and the flush's end starts the
  *     next one at once, with the instant at which the timer fired.
- * G4  A group without members ends when a flush of it has ended well; until then it stays (it has none only in between).
+ * G4  A group has members: it is made for one, and ends with the flush that lets the last one go.
  * G5  Replicas flush a group at the same instants, and their turns are counted from there. One that catches up on a flush after its
- *     restart goes back to that beat: off it, it tells an end while an Alertmanager still waits with the older view, and then says "firing". */
+ *     restart goes back to that beat: off it, it tells an end while an Alertmanager still waits with the older view, and then says "firing".
+ * G6  A group of this generation is due, or its timer is armed: none is forgotten. */
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
@@ -23,7 +24,7 @@ static const int64_t FLUSH_TIMEOUT_MIN_MS = 10000; /* upstream's floor of a flus
 
 static struct group **memo_groups(struct route_memo *m)
 {
-    return m->set->n > 1 ? m->u.many : &m->u.one;
+    return m->is_many ? m->u.many : &m->u.one;
 }
 
 struct route_memo *dispatch_group_memo(const struct dispatch *d, const struct alert_slot *s)
@@ -36,10 +37,11 @@ void dispatch_group_memo_end(void *arg, struct alert_slot *s)
 {
     (void)arg;
     struct route_memo *m = s->memo[ALERT_MEMO_DISPATCH];
-    if (m && m->is_many)
+    if (!m)
+        return;
+    if (m->is_many)
         mem_free(m->u.many);
-    if (m)
-        *m = (struct route_memo){ 0 };
+    *m = (struct route_memo){ 0 };
     s->memo[ALERT_MEMO_DISPATCH] = NULL;
 }
 
@@ -58,20 +60,14 @@ static struct route_memo *memo_make(struct dispatch *d, struct alert_slot *s)
 {
     dispatch_group_memo_end(NULL, s); /* of a generation before */
     struct route_memo *m = memo_place(d, s);
+    ASSERT(!m->set); /* who had this index before has given it back */
     m->stamp = d->stamp;
-    arena_reset(&d->scratch);
     m->set = router_match(d->router, alert_labels(s->value, &d->scratch));
     m->is_many = m->set->n > 1;
     if (m->is_many)
         m->u.many = mem_alloc_array(m->set->n, sizeof(struct group *));
     s->memo[ALERT_MEMO_DISPATCH] = m;
     return m;
-}
-
-bool dispatch_group_is_routed(const struct dispatch *d, const struct alert_slot *s)
-{
-    const struct route_memo *m = dispatch_group_memo(d, s);
-    return m && m->groups == m->set->n;
 }
 
 /* ---- Making and ending groups ---- */
@@ -94,7 +90,7 @@ uint64_t dispatch_group_id(struct str route_id, fingerprint labels)
  * after a reload, which may have given it another receiver or a shorter group_wait, not longer than upstream lets it. */
 static bool take_restored(struct dispatch *d, struct group *g, const struct alert_slot *first, mono_ms *tick)
 {
-    struct restored_timer *t = d->timers_restored.count ? map64_remove(&d->timers_restored, g->id) : NULL;
+    struct restored_timer *t = map64_remove(&d->timers_restored, g->id);
     if (!t)
         return false;
     int64_t ahead_ms = wire_time_sub_ns(t->due, d->wall) / 1000000;
@@ -112,6 +108,7 @@ static bool take_restored(struct dispatch *d, struct group *g, const struct aler
 /* For the journal: when the group is due next, or that it is gone. */
 static void tell_timer(struct dispatch *d, const struct group *g, bool gone)
 {
+    ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 */
     mono_ms due = g->due ? g->tick : g->timer.deadline;
     const struct alert_timer t = { g->route->id, g->fp, gone ? WIRE_TIME_ZERO : wire_time_add_ms(d->wall, due.ms - d->now.ms),
                                    g->flushed };
@@ -142,13 +139,16 @@ static struct group_head *head_new(struct labels labels, struct str key)
     }
     h->labels = (struct labels){ v, labels.n };
     h->key = put_text(&text, key);
+    ASSERT(text == (char *)(v + labels.n) + bytes);
     atomic_init(&h->refs, 1);
     return h;
 }
 
 void dispatch_group_head_release(struct group_head *h)
 {
-    if (atomic_fetch_sub_explicit(&h->refs, 1, memory_order_acq_rel) == 1)
+    unsigned before = atomic_fetch_sub_explicit(&h->refs, 1, memory_order_acq_rel);
+    ASSERT(before > 0);
+    if (before == 1)
         mem_free(h);
 }
 
@@ -200,6 +200,7 @@ static void group_end(struct dispatch *d, struct group *g)
 
 void dispatch_group_let_go(struct dispatch *d, struct group *g)
 {
+    ASSERT(g->members.count > 0); /* G4 */
     struct restored_timer *t = MEM_NEW(struct restored_timer);
     *t = (struct restored_timer){ wire_time_add_ms(d->wall, g->tick.ms - d->now.ms), g->flushed, true };
     mem_free(map64_put(&d->timers_restored, g->id, t));
@@ -232,7 +233,7 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
     if (m->groups == 0)
         s->mark = ALERT_UNPROCESSED;
     struct group **groups = memo_groups(m);
-    for (size_t i = 0; i < m->set->n; i++) {
+    for (size_t i = 0; i < m->set->n && m->groups != m->set->n; i++) {
         if (groups[i])
             continue;
         const struct route *r = route_tree_at(d->config.routes, m->set->v[i]);
@@ -244,6 +245,7 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
         struct group *g = map64_get(&d->by_route[r->index], fp);
         if (!g)
             g = group_new(d, r, fp, labels, s);
+        ASSERT(g->route == r && g->fp == fp); /* G1 */
         group_members_add(&g->members, s);
         g->gained |= !g->flushed || d->phase == PHASE_RUNNING;
         alert_slot_retain(s);
@@ -258,33 +260,31 @@ void dispatch_group_route(struct dispatch *d, struct alert_slot *s)
 static void leave(struct dispatch *d, struct group *g, struct alert_slot *s)
 {
     struct route_memo *m = dispatch_group_memo(d, s);
-    ASSERT(m);
-    struct group **groups = memo_groups(m);
-    for (size_t i = 0; i < m->set->n; i++) {
-        if (groups[i] != g)
-            continue;
-        groups[i] = NULL;
-        m->groups--;
-        bool was_in = group_members_remove(&g->members, s);
-        ASSERT(was_in); /* G2 */
-        d->version++;
-        const struct event_group told = told_as(g);
-        events_alert_resolved(d->options.events, d->wall, &told, s->value, s->ends_at);
-        alert_store_tell(d->alerts, s, g->id);
-        alert_slot_release(d->alerts, s);
-        return;
-    }
+    ASSERT(m && m->groups > 0); /* G2 */
+    struct group **at = memo_groups(m);
+    for (; *at != g; at++)
+        ASSERT(at + 1 < memo_groups(m) + m->set->n); /* G2 */
+    *at = NULL;
+    m->groups--;
+    bool was_in = group_members_remove(&g->members, s);
+    ASSERT(was_in); /* G2 */
+    d->version++;
+    const struct event_group told = told_as(g);
+    events_alert_resolved(d->options.events, d->wall, &told, s->value, s->ends_at);
+    alert_store_tell(d->alerts, s, g->id);
+    alert_slot_release(d->alerts, s);
 }
 
 /* ---- Ticks ---- */
 
 void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick)
 {
-    ASSERT(!g->due);
+    ASSERT(!g->due && !g->queued);
     g->due = true;
     g->tick = tick;
     if (g->flush)
         return; /* G3 */
+    ASSERT(!d->due_first == !d->due_last);
     g->queued = true;
     g->next_due = NULL;
     *(d->due_last ? &d->due_last->next_due : &d->due_first) = g;
@@ -296,6 +296,7 @@ struct group *dispatch_group_pop_due(struct dispatch *d)
     struct group *g = d->due_first;
     if (!g)
         return NULL;
+    ASSERT(g->due && g->queued);
     d->due_first = g->next_due;
     if (!d->due_first)
         d->due_last = NULL;
@@ -314,14 +315,14 @@ mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fin
 void dispatch_group_start_flush(struct dispatch *d, struct group *g)
 {
     ASSERT(g->due && !g->flush && !g->queued); /* G3 */
+    ASSERT(g->members.count > 0);              /* G4 */
     const struct route *r = g->route;
     g->due = false;
     g->flushed = true;
     int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms : 0; /* G5 */
+    ASSERT(late_ms >= 0); /* its first tick is not before its beat */
     g->has_beat = false;
-    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms - (late_ms > 0 ? late_ms : 0)));
-    if (g->members.count == 0)
-        return;
+    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms - late_ms));
     struct notify_alert *alerts = mem_alloc_array(g->members.count, sizeof *alerts);
     size_t n = 0;
     struct member_at at = { 0 };
@@ -330,6 +331,7 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
         alert_slot_retain(s);
         alerts[n++] = (struct notify_alert){ s, s->updated_at, alert_slot_state(s, d->wall), false };
     }
+    ASSERT(n == g->members.count);
     if (g->gained)
         dispatch_tell_due(d, g, alerts, n);
     g->gained = false;
@@ -373,7 +375,7 @@ static void set_muted_by(struct dispatch *d, struct group *g, const struct str *
 
 void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f)
 {
-    ASSERT(g->flush == f);
+    ASSERT(g->flush == f && !g->queued); /* G3 */
     g->flush = NULL;
     bool ran;
     size_t n;
@@ -381,6 +383,7 @@ void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notif
     if (ran)
         set_muted_by(d, g, names, n);
     const struct notify_alert *alerts = notify_flush_alerts(f, &n);
+    ASSERT(n <= g->members.count); /* nobody leaves but here */
     dispatch_tell_findings(d, g, alerts, n);
     for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {
         struct alert_slot *s = alerts[i].slot;

@@ -28,6 +28,7 @@ static uint32_t find_run(const struct members *m, const struct alert_slot *s)
     uint32_t lo = 0, hi = m->runs_count;
     while (hi - lo > 1) {
         uint32_t mid = lo + (hi - lo) / 2;
+        ASSERT(m->runs[mid].n > 0); /* M1 */
         if (compare(m->runs[mid].v[0], s) <= 0)
             lo = mid;
         else
@@ -52,6 +53,7 @@ static uint32_t find_place(const struct member_run *r, const struct alert_slot *
 
 static void insert_run(struct members *m, uint32_t at, struct member_run r)
 {
+    ASSERT(at <= m->runs_count);
     if (m->runs_count == m->runs_capacity) {
         m->runs_capacity = m->runs_capacity ? m->runs_capacity * 2 : 1;
         m->runs = mem_realloc_array(m->runs, m->runs_capacity, sizeof *m->runs);
@@ -87,6 +89,7 @@ void group_members_add(struct members *m, struct alert_slot *s)
         r->v = mem_realloc_array(r->v, r->capacity, sizeof *r->v);
     }
     uint32_t place = find_place(r, s);
+    ASSERT(place == r->n || r->v[place] != s); /* not in yet */
     memmove(r->v + place + 1, r->v + place, (r->n - place) * sizeof *r->v);
     r->v[place] = s;
     r->n++;

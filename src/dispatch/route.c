@@ -99,6 +99,7 @@ static bool set_receiver(struct compiler *c, struct route *r)
     if (!found)
         return err_set(c->err, ERR_INVALID, "undefined receiver \"%.*s\" used in route", STR_ARG(r->receiver));
     r->receiver_index = (size_t)(found - c->env->receivers);
+    ASSERT(r->receiver_index < c->env->receivers_count);
     return true;
 }
 
@@ -147,6 +148,7 @@ static void inherit(struct route *r, const struct route *parent)
         r->repeat_interval_ms = REPEAT_INTERVAL_MS;
         return;
     }
+    ASSERT(parent->index < r->index); /* R1 */
     r->parent = parent;
     r->depth = parent->depth + 1;
     r->receiver = parent->receiver;
@@ -207,6 +209,7 @@ static void index_children(struct compiler *c, struct route_node *node)
         if (!map_put(&seen, m->name, node))
             names[x->names_count++] = m->name;
     }
+    ASSERT(x->refs_count + x->plain_count == n); /* no child is lost */
     map_deinit(&seen);
     qsort(refs, x->refs_count, sizeof *refs, compare_refs);
     x->refs = refs;
@@ -217,6 +220,7 @@ static void index_children(struct compiler *c, struct route_node *node)
 static bool compile(struct compiler *c, const struct route_config *rc, const struct route *parent, size_t sibling,
                     uint32_t *index)
 {
+    ASSERT(c->next < c->tree->n);
     struct route_node *node = &c->tree->v[c->next];
     struct route *r = &node->route;
     r->index = *index = u32_from_size(c->next++);

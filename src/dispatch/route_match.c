@@ -110,6 +110,7 @@ static uint32_t next_candidate(const struct walk *w, const struct child_index *x
         if (k < x->refs_count && x->refs[k].hash == hash && x->refs[k].child < best)
             best = x->refs[k].child;
     }
+    ASSERT(best >= from); /* the walk gets on */
     return best;
 }
 
@@ -130,6 +131,7 @@ static void walk_node(struct walk *w, const struct route_node *node)
     }
     if (any)
         return;
+    ASSERT(w->n == 0 || w->n > w->max || w->out[w->n - 1] < node->route.index); /* R1 of route.c */
     if (w->n < w->max)
         w->out[w->n] = node->route.index;
     w->n++;
@@ -159,7 +161,8 @@ struct router *router_new(struct route_tree *t)
 
 struct router *router_retain(struct router *r)
 {
-    atomic_fetch_add_explicit(&r->refs, 1, memory_order_relaxed);
+    unsigned before = atomic_fetch_add_explicit(&r->refs, 1, memory_order_relaxed);
+    ASSERT(before > 0);
     return r;
 }
 
@@ -193,8 +196,7 @@ const struct route_set *router_match(struct router *r, struct labels ls)
         return s;
     s = mem_alloc(sizeof *s + key.n);
     s->n = w.n;
-    if (key.n)
-        memcpy(s->v, key.p, key.n);
+    memcpy(s->v, key.p, key.n);
     map_put(&r->sets, str_of((const char *)s->v, key.n), s);
     return s;
 }

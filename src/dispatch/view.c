@@ -58,7 +58,9 @@ struct view_pool *dispatch_view_pool_new(void)
 
 void dispatch_view_pool_release(struct view_pool *p)
 {
-    if (atomic_fetch_sub_explicit(&p->refs, 1, memory_order_acq_rel) != 1)
+    unsigned before = atomic_fetch_sub_explicit(&p->refs, 1, memory_order_acq_rel);
+    ASSERT(before > 0);
+    if (before != 1)
         return;
     mem_free(atomic_load(&p->spare));
     mem_free(p);
@@ -67,6 +69,7 @@ void dispatch_view_pool_release(struct view_pool *p)
 /* Room for count rows; what is in the first ones stays if the block is kept. */
 static void reserve_rows(struct view_cache *c, size_t count)
 {
+    ASSERT(c->retained <= (c->rows ? c->rows->capacity : 0)); /* V3: rows of the pool hold no references */
     if (!c->rows)
         c->rows = atomic_exchange(&c->pool->spare, NULL);
     if (!c->rows || c->rows->capacity < count) {
@@ -92,6 +95,7 @@ static void set_silences(struct maker *m, struct dispatch_alert_row *row, struct
 {
     struct arena *a = &m->c->view.arena;
     size_t n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
+    ASSERT(n <= ARRAY_LEN(m->ids));
     row->silenced_by_count = (uint32_t)n;
     row->silenced_by = NULL;
     if (n == 0)
@@ -184,6 +188,7 @@ static void set_groups(struct maker *m)
 {
     struct dispatch *d = m->d;
     struct view_cache *c = m->c;
+    ASSERT(!c->view.groups && !c->heads);
     c->view.groups = mem_alloc_array(d->groups_count, sizeof *c->view.groups);
     c->heads = mem_alloc_array(d->groups_count, sizeof(struct group_head *));
     c->view.groups_count = d->groups_count;
