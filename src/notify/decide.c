@@ -9,6 +9,7 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
 {
     size_t k = 0;
     for (size_t i = 0; i < a_count; i++) {
+        ASSERT_SLOW(i == 0 || a[i - 1] <= a[i]);
         while (k < b_count && b[k] < a[i])
             k++;
         if (k == b_count || b[k] != a[i])

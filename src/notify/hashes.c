@@ -28,6 +28,7 @@ static bool sort_byte(const uint64_t *from, uint64_t *to, size_t n, unsigned shi
         starts[k] = at;
         at += count;
     }
+    ASSERT(at == n);
     for (size_t i = 0; i < n; i++)
         to[starts[from[i] >> shift & 255]++] = from[i];
     return true;

@@ -56,6 +56,7 @@ static const struct str reasons[SEND_REASONS] = {
 /* Label values are integration and receiver: a vector takes as many as it has labels. The reason follows the last of them. */
 static struct counter *failures(struct notifier *nt, struct str name, struct str receiver, size_t reason)
 {
+    ASSERT(reason < SEND_REASONS);
     const struct str v[] = { name, nt->options.receiver_names_in_metrics ? receiver : reasons[reason], reasons[reason] };
     return metric_vec_counter(nt->stats.failed, v);
 }
@@ -99,12 +100,14 @@ void notifier_configure(struct notifier *nt, const struct notify_receivers *rece
 
 void notify_count_notification(struct notifier *nt, const struct run *r)
 {
+    ASSERT(!r->counted); /* once, however many attempts */
     const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
     counter_add(metric_vec_counter(nt->stats.notifications, v), 1);
 }
 
 void notify_count_failed(struct notifier *nt, const struct run *r, enum send_reason reason)
 {
+    ASSERT(r->counted); /* no more have failed than were counted */
     counter_add(failures(nt, str_c(r->integration->name), r->flush->receiver->name, reason), 1);
 }
 

@@ -1,6 +1,6 @@
 /* The engine of the pipeline: queues, timers, results, the life of flushes and runs.
  *
- *     flush:   queued <-> waiting            (stages of the flush; ends early, fails, or makes runs)
+ *     flush:   queued <-> waiting            (stages of the flush; ends early, runs out of time, or makes runs)
  *     run:     queued <-> waiting -> in flight -> queued ... -> over
  *
  * E1  A flush or run is in its queue (work.queued), or waits: for its timer, for an attempt's result, or for an event
@@ -104,6 +104,7 @@ void notify_work_push(struct work_queue *q, struct work *w)
 {
     if (w->queued)
         return;
+    ASSERT(!q->first == !q->last);
     w->queued = true;
     w->next = NULL;
     *(q->last ? &q->last->next : &q->first) = w;
@@ -115,21 +116,12 @@ static void work_remove(struct work_queue *q, struct work *w)
     if (!w->queued)
         return;
     struct work *before = NULL;
-    for (struct work *at = q->first; at != w; at = at->next)
-        before = at;
+    for (struct work *at = q->first; at != w; before = at, at = at->next)
+        ASSERT(at); /* E1 */
     *(before ? &before->next : &q->first) = w->next;
     if (q->last == w)
         q->last = before;
     w->queued = false;
-    w->next = NULL;
-}
-
-static struct work *work_pop(struct work_queue *q)
-{
-    struct work *w = q->first;
-    if (w)
-        work_remove(q, w);
-    return w;
 }
 
 /* ---- Life cycle ---- */
@@ -175,9 +167,11 @@ static void run_free(struct run *r)
     work_remove(&nt->runs, &r->work);
     timer_disarm(r->attempt ? &nt->overdue_timers : &nt->run_timers, &r->timer);
     if (r->attempt) {
-        map64_remove(&nt->by_attempt, r->attempt);
+        const struct run *listed = map64_remove(&nt->by_attempt, r->attempt);
+        ASSERT(listed == r); /* E3 */
         gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
     }
+    ASSERT((r->same_prev ? *r->same_prev : map64_get(&nt->by_claim, r->claim)) == r);
     if (r->same_prev) {
         *r->same_prev = r->same;
         if (r->same)
@@ -195,6 +189,7 @@ static void run_free(struct run *r)
 
 void notify_flush_free(struct notifier *nt, struct notify_flush *f)
 {
+    ASSERT((f->prev ? f->prev->next : nt->all) == f);
     for (size_t i = 0; i < f->runs_count; i++)
         run_free(&f->runs[i]);
     mem_free(f->runs);
@@ -217,7 +212,6 @@ static void members_free(struct claim_members *m)
     for (size_t i = 0; i < m->n; i++)
         mem_free((void *)(uintptr_t)m->v[i].name.p);
     mem_free((void *)(uintptr_t)m->v);
-    *m = (struct claim_members){ 0 };
 }
 
 void notifier_free(struct notifier *nt)
@@ -228,6 +222,7 @@ void notifier_free(struct notifier *nt)
         notify_flush_free(nt, nt->all);
     ASSERT(nt->by_attempt.count == 0);
     ASSERT(nt->by_claim.count == 0);
+    ASSERT(!nt->flushes.first && !nt->runs.first);
     nflog_on_merge(nt->log, NULL, NULL);
     claims_free(nt->claims);
     members_free(&nt->members);
@@ -240,8 +235,7 @@ void notifier_free(struct notifier *nt)
     timer_heap_deinit(&nt->flush_timers);
     arena_deinit(&nt->scratch);
     buf_deinit(&nt->text);
-    metric_stats_deinit(nt->options.receiver_names_in_metrics ? notify_metrics_named : notify_metrics,
-                        notify_metrics_count, &nt->stats);
+    metric_stats_deinit(notify_metrics, notify_metrics_count, &nt->stats); /* both tables have the same fields */
     mem_free(nt);
 }
 
@@ -252,7 +246,8 @@ struct notify_stats *notifier_stats(struct notifier *nt)
 
 /* ---- The end of things ---- */
 
-void notify_flush_error(struct notify_flush *f, const char *fmt, ...)
+/* Appends a line to the flush's errors. */
+static PRINTF_LIKE(2, 3) void flush_error(struct notify_flush *f, const char *fmt, ...)
 {
     va_list ap;
     if (f->errors.n)
@@ -265,11 +260,11 @@ void notify_flush_error(struct notify_flush *f, const char *fmt, ...)
 static void flush_over(struct notify_flush *f, bool ok)
 {
     struct notifier *nt = f->nt;
-    ASSERT(!f->over); /* E2 */
+    ASSERT(!f->over && f->runs_open == 0); /* E2 */
+    ASSERT(!f->work.queued);
     f->over = true;
     f->ok = ok;
     timer_disarm(&nt->flush_timers, &f->timer);
-    work_remove(&nt->flushes, &f->work);
     if (f->abandoned) {
         notify_flush_free(nt, f);
         return;
@@ -314,19 +309,20 @@ static void run_over(struct stage_call *c, struct run *r, bool ok)
 }
 
 /* The context has ended before the run did. */
-static void run_cancelled(struct stage_call *c, struct run *r, enum send_reason reason)
+static void run_cancelled(struct stage_call *c, struct run *r)
 {
+    const enum send_reason reason = r->flush->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE;
     const char *context = reason == SEND_REASON_DEADLINE ? "context deadline exceeded" : "context canceled";
     struct str last = r->last_error.n ? buf_view(&r->last_error) : str_c(context);
     if (r->counted) {
-        notify_flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
+        flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
                     STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
                     (unsigned)r->attempts + 1, STR_ARG(last));
         if (reason == SEND_REASON_DEADLINE && !r->last_error.n) /* a receiver that hangs: no retry has told of it */
             notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, STR("no answer in time"));
         notify_count_failed(c->nt, r, r->last_error.n ? r->reason : reason);
     } else {
-        notify_flush_error(r->flush, "%s", context);
+        flush_error(r->flush, "%s", context);
     }
     run_over(c, r, false);
 }
@@ -337,6 +333,7 @@ static void run_cancelled(struct stage_call *c, struct run *r, enum send_reason 
  * answer any more. */
 static void attempt_step(struct stage_call *c, struct run *r)
 {
+    ASSERT(r->stage == AT_SEND && r->n);
     if (!mono_before(c->now, r->timer.deadline))
         notify_turn_overdue(c, r);
     if (r->overdue && !r->called_off && r->undecided && notify_is_said(c, r))
@@ -346,15 +343,15 @@ static void attempt_step(struct stage_call *c, struct run *r)
 static void run_step(struct stage_call *c, struct run *r)
 {
     struct notify_flush *f = r->flush;
-    if (r->over)
-        return;
+    ASSERT(!r->over); /* nothing wakes it then */
     if (r->attempt) {
         attempt_step(c, r);
         return;
     }
+    ASSERT(!f->abandoned || r->stage == AT_RECORD); /* E4 */
     timer_disarm(&c->nt->run_timers, &r->timer);
     if (!mono_before(c->now, f->deadline) && r->stage < AT_RECORD) {
-        run_cancelled(c, r, SEND_REASON_DEADLINE);
+        run_cancelled(c, r);
         return;
     }
     if (c->nt->held && r->stage < AT_RECORD) {
@@ -362,21 +359,20 @@ static void run_step(struct stage_call *c, struct run *r)
         timer_arm(&c->nt->run_timers, &r->timer, f->deadline);
         return;
     }
-    enum stage_result res = STAGE_PASS;
-    while (res == STAGE_PASS && r->stage < STAGES) {
-        arena_reset(&c->nt->scratch);
-        res = notify_stages[r->stage].run(c, r);
-        r->stage += res == STAGE_PASS;
-    }
+    enum stage_result res;
+    while ((res = notify_stages[r->stage].run(c, r)) == STAGE_PASS)
+        r->stage++; /* the last one never passes */
+    ASSERT(res != STAGE_WAIT || timer_is_armed(&r->timer)); /* E1 */
     if (res == STAGE_MORE)
         notify_work_push(&c->nt->runs, &r->work);
-    else if (res != STAGE_WAIT)
-        run_over(c, r, res != STAGE_FAIL);
+    else if (res == STAGE_END)
+        run_over(c, r, true);
 }
 
 static void make_runs(struct notify_flush *f)
 {
     struct notifier *nt = f->nt;
+    ASSERT(!f->runs && f->left > 0);
     f->runs_count = f->runs_open = f->receiver->n;
     f->runs = mem_alloc_array(f->runs_count, sizeof *f->runs);
     for (size_t i = 0; i < f->runs_count; i++) {
@@ -403,7 +399,7 @@ static void flush_step(struct stage_call *c, struct notify_flush *f)
 {
     ASSERT(!f->over && !f->abandoned);
     if (!mono_before(c->now, f->deadline)) {
-        notify_flush_error(f, "context deadline exceeded");
+        flush_error(f, "context deadline exceeded");
         notify_notice(c->out, NOTIFY_NOTICE_FLUSH_FAILED, f, NULL, buf_view(&f->errors));
         flush_over(f, false);
         return;
@@ -412,12 +408,11 @@ static void flush_step(struct stage_call *c, struct notify_flush *f)
         notify_notice(c->out, NOTIFY_NOTICE_FLUSHING, f, NULL, STR_EMPTY);
     f->begun = true;
     for (; f->stage < AT_WAIT; f->stage++, f->cursor = 0) {
-        arena_reset(&c->nt->scratch);
         enum stage_result res = notify_stages[f->stage].flush(c, f);
         if (res == STAGE_MORE)
             notify_work_push(&c->nt->flushes, &f->work);
-        else if (res == STAGE_END || res == STAGE_FAIL)
-            flush_over(f, res == STAGE_END);
+        else if (res == STAGE_END)
+            flush_over(f, true);
         if (res != STAGE_PASS)
             return;
     }
@@ -468,10 +463,8 @@ struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now, const stru
 static void done_remove(struct notifier *nt, struct notify_flush *f)
 {
     struct notify_flush **at = &nt->done;
-    while (*at && *at != f)
-        at = &(*at)->next_done;
-    if (!*at)
-        return;
+    for (; *at != f; at = &(*at)->next_done)
+        ASSERT(*at); /* E2 */
     *at = f->next_done;
     if (nt->done_last == &f->next_done)
         nt->done_last = at;
@@ -479,6 +472,7 @@ static void done_remove(struct notifier *nt, struct notify_flush *f)
 
 void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify_out *out)
 {
+    ASSERT(!f->abandoned);
     struct stage_call c = { .nt = nt, .out = out };
     f->owner = NULL;
     f->abandoned = true;
@@ -495,7 +489,7 @@ void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify
     f->runs_open++; /* keeps the flush until the walk is over */
     for (size_t i = 0; i < f->runs_count; i++)
         if (!f->runs[i].over && !f->runs[i].attempt)
-            run_cancelled(&c, &f->runs[i], SEND_REASON_CANCELED);
+            run_cancelled(&c, &f->runs[i]);
     run_closed(&c, f);
 }
 
@@ -509,6 +503,7 @@ void notifier_cancel_all(struct notifier *nt, struct notify_out *out)
 struct notify_flush *notifier_done(struct notifier *nt)
 {
     struct notify_flush *f = nt->done;
+    ASSERT(!f || (f->over && !f->abandoned)); /* E2 */
     if (f)
         done_remove(nt, f);
     return f;
@@ -619,6 +614,7 @@ void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_mem
     nt->alone = others == 0 || members->self >= members->n;
     nt->settled = settled;
     find_place(nt);
+    ASSERT(nt->alone || nt->lender < nt->members.n);
     if (nt->lender != lender || nt->members.n != n)
         ask_anew(nt, now);
     else if (lender_is_absent(nt) != absent)
@@ -660,8 +656,8 @@ void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
 /* The next attempt is due a jittered interval after this one began, or when the integration recovers. */
 static void back_off(struct notifier *nt, struct run *r)
 {
+    ASSERT(!r->admitted); /* each attempt asks the outage anew */
     r->tries++;
-    r->admitted = false;
     notify_outage_leave(r);
     notify_outage_join(nt, r);
     double jitter = 1 - BACKOFF_JITTER + 2 * BACKOFF_JITTER * rng_unit(nt->rng);
@@ -684,6 +680,7 @@ void notify_spare(struct stage_call *c, struct run *r)
 
 static void try_again(struct stage_call *c, struct run *r, const struct notify_result *res)
 {
+    ASSERT(!r->flush->abandoned); /* E4 */
     if (!r->last_error.n || !str_eq(buf_view(&r->last_error), res->error))
         notify_notice(c->out, NOTIFY_NOTICE_RETRY, r->flush, r, res->error);
     buf_reset(&r->last_error);
@@ -699,7 +696,7 @@ static void result_retry(struct stage_call *c, struct run *r, const struct notif
     if (!f->abandoned) /* else of a configuration before, whose integrations are gone */
         notify_outage_failed(c->nt, r, res->reason, res->error);
     if (f->abandoned || !mono_before(c->now, f->deadline)) {
-        run_cancelled(c, r, f->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE);
+        run_cancelled(c, r);
         return;
     }
     back_off(c->nt, r);
@@ -714,7 +711,7 @@ static void result_fail(struct stage_call *c, struct run *r, const struct notify
         try_again(c, r, res);
         return;
     }
-    notify_flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
+    flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
                 STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
                 (unsigned)r->attempts, STR_ARG(res->error));
     notify_notice(c->out, NOTIFY_NOTICE_REFUSED, r->flush, r, res->error);
@@ -730,6 +727,7 @@ static void tell_event(struct notifier *nt, struct wire_time wall, const struct 
     for (size_t i = 0; i < f->alerts_count; i++)
         if (f->alerts[i].muted)
             muted[n++] = f->alerts[i].slot->value->nflog_hash;
+    ASSERT(n + f->left == f->alerts_count);
     const struct event_told told = {
         .group = { f->group_key, f->receiver->name, f->group_labels, f->matchers }, .n = r->n,
         .firing = r->hashes->log_firing, .firing_count = r->hashes->log_firing_count,
@@ -778,20 +776,16 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, co
 
 /* ---- Steps ---- */
 
-static void run_queue(struct stage_call *c)
+static void work_off(struct stage_call *c, struct work_queue *q)
 {
-    struct work *w;
-    while (*c->budget && (w = work_pop(&c->nt->runs)) != NULL) {
-        run_step(c, container_of(w, struct run, work));
-        *c->budget -= *c->budget > 0;
-    }
-}
-
-static void flush_queue(struct stage_call *c)
-{
-    struct work *w;
-    while (*c->budget && (w = work_pop(&c->nt->flushes)) != NULL) {
-        flush_step(c, container_of(w, struct notify_flush, work));
+    while (*c->budget && q->first) {
+        struct work *w = q->first;
+        work_remove(q, w);
+        arena_reset(&c->nt->scratch);
+        if (q == &c->nt->runs)
+            run_step(c, container_of(w, struct run, work));
+        else
+            flush_step(c, container_of(w, struct notify_flush, work));
         *c->budget -= *c->budget > 0;
     }
 }
@@ -806,9 +800,9 @@ void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size
         notify_work_push(&nt->runs, &container_of(t, struct run, timer)->work);
     while ((t = timer_pop(&nt->flush_timers, now)) != NULL)
         notify_work_push(&nt->flushes, &container_of(t, struct notify_flush, timer)->work);
-    run_queue(&c); /* what is nearly through goes first, so that little is held in between */
-    flush_queue(&c);
-    run_queue(&c);
+    work_off(&c, &nt->runs); /* what is nearly through goes first, so that little is held in between */
+    work_off(&c, &nt->flushes);
+    work_off(&c, &nt->runs);
 }
 
 mono_ms notifier_next_turn(const struct notifier *nt)

@@ -12,7 +12,6 @@ enum stage_result {
     STAGE_END,  /* nothing is left to say: a success */
     STAGE_WAIT, /* for a timer, an answer or an event: it has been arranged */
     STAGE_MORE, /* the slice is used up: again at the next step */
-    STAGE_FAIL, /* the error text is set */
 };
 
 /* A place in a queue of things that can go on. */
@@ -112,8 +111,8 @@ struct notify_flush {
     struct notify_alert *alerts;
     size_t alerts_count, left; /* left: not muted */
     size_t stage, cursor;
-    const struct str *muted_by;
-    size_t muted_by_count;
+    struct str *muted_by;
+    size_t muted_by_count, muted_by_capacity;
     bool time_ran;
     struct hash_lists hashes; /* of what is left */
     struct wire_time taken;   /* when the group was looked at */
@@ -145,7 +144,7 @@ struct notifier {
     struct map64 ways;            /* struct way by run->way */
     uint64_t last_attempt;
     uint32_t last_serial;
-    struct arena scratch;         /* of one stage */
+    struct arena scratch;         /* of one step of a flush or run */
     struct buf text;
     struct notify_stats stats;
 };
@@ -182,8 +181,6 @@ static inline struct wire_time notify_entry_time(const struct notifier *nt, stru
 
 void notify_work_push(struct work_queue *q, struct work *w);
 void notify_wake_twins(struct notifier *nt, uint64_t claim); /* all runs under the key that are not in flight */
-/* Appends a line to the flush's errors. */
-void notify_flush_error(struct notify_flush *f, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* Turns (turns.c). When the run wants to act: to try, or to ask whether it may. */
 int64_t notify_turns_ms(const struct notifier *nt, size_t place); /* how long who stands there waits for those before it */

@@ -28,11 +28,13 @@ struct outage {
 
 static uint64_t key_of(const struct run *r)
 {
+    ASSERT(!r->flush->abandoned); /* entries end with the configuration, whose addresses are used again */
     return (uint64_t)(uintptr_t)r->integration;
 }
 
 static void outage_free(struct outage *o)
 {
+    ASSERT(!o->first && !o->last);
     buf_deinit(&o->error);
     mem_free(o);
 }
@@ -65,7 +67,7 @@ void notify_outage_failed(struct notifier *nt, const struct run *r, enum send_re
 void notify_outage_tell(const struct notifier *nt, struct run *r)
 {
     const struct outage *o = map64_get(&nt->outages, key_of(r));
-    ASSERT(o);
+    ASSERT(o && o->failures >= OUTAGE_FAILURES); /* O1 */
     r->reason = o->reason;
     buf_reset(&r->last_error);
     buf_str(&r->last_error, buf_view(&o->error));
@@ -91,10 +93,10 @@ void notify_outage_leave(struct run *r)
     struct outage *o = r->outage;
     if (!o)
         return;
+    ASSERT((r->outage_prev ? r->outage_prev->outage_next : o->first) == r);
     *(r->outage_prev ? &r->outage_prev->outage_next : &o->first) = r->outage_next;
     *(r->outage_next ? &r->outage_next->outage_prev : &o->last) = r->outage_prev;
     r->outage = NULL;
-    r->outage_prev = r->outage_next = NULL;
 }
 
 void notify_outage_succeeded(struct notifier *nt, mono_ms now, const struct run *r)
@@ -105,6 +107,7 @@ void notify_outage_succeeded(struct notifier *nt, mono_ms now, const struct run 
     o->failures = 0;
     for (size_t i = 0; i < WOKEN_PER_SUCCESS && o->first; i++) {
         struct run *w = o->first;
+        ASSERT(!w->attempt && !w->over); /* O2: it waits */
         notify_outage_leave(w);
         w->woken = true;
         w->next_at = now;

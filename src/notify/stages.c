@@ -28,6 +28,7 @@ static enum stage_result stage_settle(struct stage_call *c, struct notify_flush 
 
 static void mute(struct notify_flush *f, struct notify_alert *a, struct counter *suppressed)
 {
+    ASSERT(!a->muted && f->left > 0);
     a->muted = true;
     a->slot->mark = ALERT_SUPPRESSED;
     f->left--;
@@ -38,6 +39,7 @@ static void mute(struct notify_flush *f, struct notify_alert *a, struct counter 
 static enum stage_result filter(struct stage_call *c, struct notify_flush *f, struct counter *suppressed,
                                 bool (*is_muted)(struct stage_call *c, struct notify_flush *f, struct alert_slot *s))
 {
+    ASSERT(!f->runs && !f->hashes.firing); /* T1 */
     for (; f->cursor < f->alerts_count; f->cursor++) {
         if (*c->budget == 0)
             return STAGE_MORE;
@@ -84,51 +86,36 @@ static enum stage_result stage_silence(struct stage_call *c, struct notify_flush
     return filter(c, f, &c->nt->stats.suppressed_silence, is_silenced);
 }
 
-/* Names of the windows that contain the tick, one for each item that does. */
-static size_t windows_containing(const struct notify_window *w, size_t n, int64_t unix_s, struct str *names)
+static size_t items_containing(const struct notify_window *w, struct wire_time t)
 {
     size_t count = 0;
-    for (size_t i = 0; i < n; i++)
-        for (size_t k = 0; k < w[i].n; k++)
-            if (time_interval_contains(&w[i].v[k], unix_s))
-                names[count++] = w[i].name;
+    for (size_t i = 0; i < w->n; i++)
+        count += time_interval_contains(&w->v[i], t.s);
     return count;
 }
 
-static size_t items_count(const struct notify_window *w, size_t n)
+static void add_muted_by(struct notify_flush *f, const struct notify_window *w)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < n; i++)
-        count += w[i].n;
-    return count;
+    ARENA_RESERVE(&f->arena, f->muted_by, f->muted_by_capacity, f->muted_by_count + 1);
+    f->muted_by[f->muted_by_count++] = arena_str(&f->arena, w->name);
 }
 
+/* Outside of its active windows a group is muted by all of them; else by a mute window once for each item that contains the tick. */
 static enum stage_result stage_time(struct stage_call *c, struct notify_flush *f)
 {
+    ASSERT(f->muted_by_count == 0 && f->left > 0); /* else it had ended */
     f->time_ran = true;
-    if (f->active_count) {
-        struct str *names = arena_alloc_array(&c->nt->scratch, items_count(f->active, f->active_count), sizeof *names);
-        if (!windows_containing(f->active, f->active_count, f->tick.s, names)) {
-            struct str *all = arena_alloc_array(&f->arena, f->active_count, sizeof *all);
-            for (size_t i = 0; i < f->active_count; i++)
-                all[i] = arena_str(&f->arena, f->active[i].name);
-            f->muted_by = all;
-            f->muted_by_count = f->active_count;
-            counter_add(&c->nt->stats.suppressed_active_time, f->left);
-            return STAGE_END;
-        }
-    }
-    if (f->mute_count == 0)
+    bool inactive = f->active_count != 0;
+    for (size_t i = 0; inactive && i < f->active_count; i++)
+        inactive = !items_containing(&f->active[i], f->tick);
+    for (size_t i = 0; inactive && i < f->active_count; i++)
+        add_muted_by(f, &f->active[i]);
+    for (size_t i = 0; !inactive && i < f->mute_count; i++)
+        for (size_t n = items_containing(&f->mute[i], f->tick); n > 0; n--)
+            add_muted_by(f, &f->mute[i]);
+    if (f->muted_by_count == 0)
         return STAGE_PASS;
-    struct str *names = arena_alloc_array(&f->arena, items_count(f->mute, f->mute_count), sizeof *names);
-    size_t count = windows_containing(f->mute, f->mute_count, f->tick.s, names);
-    if (count == 0)
-        return STAGE_PASS;
-    for (size_t i = 0; i < count; i++)
-        names[i] = arena_str(&f->arena, names[i]);
-    f->muted_by = names;
-    f->muted_by_count = count;
-    counter_add(&c->nt->stats.suppressed_mute_time, f->left);
+    counter_add(inactive ? &c->nt->stats.suppressed_active_time : &c->nt->stats.suppressed_mute_time, f->left);
     return STAGE_END;
 }
 
@@ -159,6 +146,7 @@ static void lists_add(struct hash_lists *l, enum alert_state state, uint64_t has
 
 static void lists_sort(struct hash_lists *l, struct arena *scratch)
 {
+    ASSERT(l->firing_count + l->held_count == l->log_firing_count);
     notify_sort_hashes(scratch, l->firing, l->firing_count);
     notify_sort_hashes(scratch, l->held, l->held_count);
     notify_sort_hashes(scratch, l->resolved, l->resolved_count);
@@ -176,6 +164,7 @@ static enum stage_result stage_hash(struct stage_call *c, struct notify_flush *f
         if (!a->muted)
             lists_add(&f->hashes, a->state, a->slot->value->nflog_hash);
     }
+    ASSERT(f->hashes.log_firing_count + f->hashes.resolved_count == f->left); /* T1 */
     lists_sort(&f->hashes, &c->nt->scratch);
     f->hashes.taken = f->taken;
     return STAGE_PASS;
@@ -229,6 +218,7 @@ static void look_again(struct stage_call *c, struct run *r, bool anew)
         if (!a->muted)
             lists_add(l, state, a->slot->value->nflog_hash);
     }
+    ASSERT(l->log_firing_count + l->resolved_count == f->left);
     lists_sort(l, &c->nt->scratch);
     l->taken = anew ? c->wall : r->hashes->taken;
     r->hashes = l;
@@ -265,7 +255,6 @@ static enum notify_reason compare(struct stage_call *c, const struct run *r, boo
 bool notify_is_said(struct stage_call *c, struct run *r)
 {
     struct nflog_entry entry = { .timestamp = WIRE_TIME_ZERO };
-    arena_reset(&c->nt->scratch);
     r->undecided = false;
     return nflog_query(c->nt->log, &c->nt->scratch, r->key, &entry) && compare(c, r, true, &entry) == NOTIFY_REASON_NONE;
 }
@@ -293,6 +282,7 @@ static void release_what_ended(struct stage_call *c, struct run *r, const struct
 static enum notify_reason decide(struct stage_call *c, struct run *r, struct nflog_entry *entry)
 {
     const struct notify_flush *f = r->flush;
+    ASSERT(r->begun && !r->attempt); /* what is in flight is logged as it was seen */
     *entry = (struct nflog_entry){ .timestamp = WIRE_TIME_ZERO };
     bool has_entry = nflog_query(c->nt->log, &c->nt->scratch, r->key, entry);
     /* A peer has said something since we looked: what we saw may be older than that, and would take it back. Once per entry,
@@ -396,6 +386,7 @@ static bool build(struct stage_call *c, struct run *r)
 {
     struct notify_flush *f = r->flush;
     struct notification *n = r->n;
+    ASSERT(r->built == f->alerts_count || atomic_load_explicit(&n->refs, memory_order_relaxed) == 1);
     struct notification_alert *v = (struct notification_alert *)(uintptr_t)n->alerts;
     size_t end = f->alerts_count - r->built < BUILD_SLICE ? f->alerts_count : r->built + BUILD_SLICE;
     spend(c, (end - r->built) / 4);
@@ -443,6 +434,8 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
         return STAGE_MORE;
     }
     ASSERT(!r->attempt && !f->abandoned); /* E3, E4 */
+    ASSERT(r->why != NOTIFY_REASON_NONE && r->built == f->alerts_count); /* T2 */
+    ASSERT(!nt->held);
     notify_turn_begin(c, r);
     r->attempt = ++nt->last_attempt;
     r->attempts++;
@@ -469,6 +462,7 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
 static enum stage_result stage_record(struct stage_call *c, struct run *r)
 {
     struct notify_flush *f = r->flush;
+    ASSERT(r->counted && !r->attempt); /* T3 */
     /* After a pause the answer is old. Others may have said something since, and that counts. */
     struct wire_time said = c->nt->held ? r->attempt_wall : c->wall;
     if (c->nt->held && wire_time_cmp(notify_entry_time(c->nt, r->key), said) > 0)

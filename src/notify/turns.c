@@ -182,14 +182,16 @@ static mono_ms ask_from(const struct run *r)
 /* Whose attempt for the same log entry is in flight on this node (an abandoned flush, a sibling route); NULL: nobody's. */
 static struct run *twin_in_flight(const struct run *r)
 {
+    ASSERT(!r->attempt);
     for (struct run *t = map64_get(&r->flush->nt->by_claim, r->claim); t; t = t->same)
-        if (t != r && t->attempt && str_eq(t->key, r->key))
+        if (t->attempt && str_eq(t->key, r->key))
             return t;
     return NULL;
 }
 
 void notify_turn_call_off(struct stage_call *c, struct run *r)
 {
+    ASSERT(r->attempt && r->overdue); /* U4 */
     if (!r->called_off)
         notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
     r->called_off = true;
@@ -246,6 +248,8 @@ mono_ms notify_turn_due(struct stage_call *c, struct run *r)
 static void say(struct notifier *nt, enum claim_kind kind, uint64_t key, uint32_t serial, uint32_t wait_ms, struct wire_time seen,
                 struct str to, struct notify_out *out)
 {
+    ASSERT(!nt->alone && nt->members.self < nt->members.n);
+    ASSERT(kind != CLAIM_YES || is_lender(nt)); /* U3 */
     struct notify_effect *e = notify_out_add(out, NOTIFY_CLAIM);
     e->claim = (struct claim_message){ kind, key, arena_str(&out->arena, nt->members.v[nt->members.self].name), serial, wait_ms,
                                        seen };
@@ -255,6 +259,7 @@ static void say(struct notifier *nt, enum claim_kind kind, uint64_t key, uint32_
 
 static struct str lender_name(const struct notifier *nt)
 {
+    ASSERT(nt->lender < nt->members.n);
     return nt->members.v[nt->lender].name;
 }
 
@@ -272,6 +277,7 @@ static mono_ms silence_over(const struct run *r)
 static void ask(struct stage_call *c, struct run *r)
 {
     struct notifier *nt = c->nt;
+    ASSERT(r->serial && !r->undecided); /* U2 */
     bool to_all = r->due && nt->members.n <= ASK_MEMBERS_MAX;
     say(nt, r->due ? CLAIM_DUE : CLAIM_ASK, r->claim, r->serial, 0, notify_entry_time(nt, r->key),
         to_all ? STR_EMPTY : lender_name(nt), c->out);
@@ -343,6 +349,8 @@ bool notify_turn_is_offered_first(const struct stage_call *c, const struct run *
 
 void notify_turn_begin(struct stage_call *c, struct run *r)
 {
+    ASSERT(!timer_is_armed(&r->timer)); /* it changes heaps */
+    ASSERT_SLOW(!twin_in_flight(r));
     r->go_until = (mono_ms){ 0 };
     r->overdue = r->called_off = r->given_up = r->slept = false;
     atomic_store_explicit(&r->n->begun, false, memory_order_relaxed);
@@ -353,6 +361,7 @@ void notify_turn_begin(struct stage_call *c, struct run *r)
 /* U5, of an attempt that is overdue. */
 static void give_up_in_time(struct stage_call *c, struct run *r)
 {
+    ASSERT(r->attempt && r->overdue);
     const mono_ms planned = notify_turn_planned(r);
     if (r->given_up || r->called_off || r->flush->abandoned || planned.ms - r->attempt_at.ms <= c->nt->options.peer_timeout_ms)
         return;
@@ -389,6 +398,7 @@ void notify_turn_overdue(struct stage_call *c, struct run *r)
 /* That it took so long says nothing of the receiver: its answer may be here already. */
 void notify_turn_paused(struct notifier *nt, mono_ms now, struct run *r)
 {
+    ASSERT(r->attempt); /* else its timer is of another heap */
     if (r->overdue)
         return;
     r->slept = true;
@@ -397,6 +407,7 @@ void notify_turn_paused(struct notifier *nt, mono_ms now, struct run *r)
 
 void notify_turn_end(struct stage_call *c, struct run *r, const struct notify_result *res)
 {
+    ASSERT(r->stage == AT_SEND && r->n);
     timer_disarm(&c->nt->overdue_timers, &r->timer);
     learn(c, r, res);
     if (res->verdict != SEND_DONE && !r->overdue) /* else it has been said */
