@@ -100,14 +100,17 @@ bool group_members_remove(struct members *m, const struct alert_slot *s)
 {
     if (m->runs_count == 0)
         return false;
-    uint32_t at = find_run(m, s);
+    struct member_at behind = { .run = find_run(m, s) };
+    behind.i = find_place(&m->runs[behind.run], s);
+    const struct alert_slot *found = group_members_next(m, &behind);
+    if (found != s) /* not where it belongs: it may be anywhere */
+        behind = (struct member_at){ 0 };
+    while (found != s)
+        if ((found = group_members_next(m, &behind)) == NULL)
+            return false;
+    const uint32_t at = behind.run;
     struct member_run *r = &m->runs[at];
-    uint32_t place = find_place(r, s);
-    while (place < r->n && r->v[place] != s && compare(r->v[place], s) == 0)
-        place++;
-    if (place == r->n || r->v[place] != s)
-        return false;
-    memmove(r->v + place, r->v + place + 1, (r->n - place - 1) * sizeof *r->v);
+    memmove(r->v + behind.i - 1, r->v + behind.i, (r->n - behind.i) * sizeof *r->v);
     m->count--;
     if (--r->n == 0) {
         mem_free(r->v);

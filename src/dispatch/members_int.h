@@ -2,8 +2,8 @@
  * Kept in order at all times, so that a flush of 100,000 alerts sorts nothing: runs of at most RUN_MAX slots, found by
  * binary search, split when full.
  *
- * The order depends on labels only, which never change under a slot. Members hold a reference each: the caller's
- * business. Thread: the alert thread. */
+ * The order depends on labels only. They change under a slot only if two sets have one fingerprint: that spoils the order, and
+ * nothing else. Members hold a reference each: the caller's business. Thread: the alert thread. */
 #ifndef TOCSIN_DISPATCH_MEMBERS_INT_H
 #define TOCSIN_DISPATCH_MEMBERS_INT_H
 

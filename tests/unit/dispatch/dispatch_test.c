@@ -1405,6 +1405,25 @@ static void an_alert_leaves_each_of_its_groups_when_that_has_told_its_end(void *
     alert_world_deinit(&w);
 }
 
+/* Whoever may post alerts can make two label sets with one fingerprint. They are one alert, as upstream, with the last labels. */
+static void an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_group(void **state)
+{
+    (void)state;
+    static const char *const twins[] = { "8yn0iYCKYHlIj4-BwPqk=1,n=twin", "GReLUrM4wMqfg9yzV3KQ=1,n=twin" };
+    struct alert_world w;
+    begin(&w);
+    assert_int_equal(group_of(&w, twins[0]), group_of(&w, twins[1]));
+    alert_world_post(&w, twins[0], 20000);
+    alert_world_post(&w, "A=1,n=between", HOUR_MS);
+    alert_world_run(&w, 15000);
+    alert_world_post_at(&w, twins[1], -16000, 0);
+    alert_world_run(&w, 30000);
+    alert_world_post(&w, "B=1,n=new", HOUR_MS);
+    alert_world_run(&w, 30000);
+    expect_sent(&w, 2, 70000, "new between", NOTIFY_REASON_NEW_ALERTS);
+    alert_world_deinit(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1466,6 +1485,7 @@ int main(void)
         cmocka_unit_test(views_show_the_stores_whether_their_rows_are_new_or_written_again),
         cmocka_unit_test(a_group_is_muted_by_the_intervals_that_its_last_flush_found),
         cmocka_unit_test(an_alert_leaves_each_of_its_groups_when_that_has_told_its_end),
+        cmocka_unit_test(an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
