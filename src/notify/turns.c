@@ -33,9 +33,9 @@ static int64_t lead_ms(const struct notifier *nt) /* so long before its own time
 {
     return nt->options.peer_timeout_ms / 2;
 }
-static int64_t answer_ms(const struct notifier *nt) /* an answer may take so long */
+static int64_t answer_ms(const struct notifier *nt) /* an answer may take so long, and holds so long: not 0 */
 {
-    return nt->options.peer_timeout_ms / 10;
+    return nt->options.peer_timeout_ms < 10 ? 1 : nt->options.peer_timeout_ms / 10;
 }
 static int64_t loan_ms(const struct notifier *nt) /* the lender waits at least so long for who has its turn */
 {

@@ -2505,6 +2505,23 @@ static void what_is_over_is_not_woken_and_what_waits_behind_it_is(void **state)
     end(&w);
 }
 
+static void a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_with(&w, 1, (struct notify_options){ .peer_timeout_ms = 1 });
+    peers(&w, 2, 1, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    for (int ms = 0; ms < 2; ms++) {
+        w.now = mono_add(w.now, 1);
+        step(&w);
+    }
+    assert_int_equal(w.attempts_count, 1);
+    EXPECT(&w, "@1 due 1; @2 attempt 1");
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2604,6 +2621,7 @@ int main(void)
         cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
         cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
         cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
+        cmocka_unit_test(a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
