@@ -5,6 +5,9 @@
 #include <cmocka.h>
 
 #include "inhibit/inhibit.h"
+#include "lib/alloc_count.h"
+
+#include <stdio.h>
 
 struct world {
     struct alert_store *alerts;
@@ -204,17 +207,21 @@ static void new_rules_forget_what_the_old_ones_remembered(void **state)
 static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
 {
     (void)state;
-    struct world w;
-    struct label l = { STR("t"), STR("1") };
-    const struct alert_spec spec = { .labels = { &l, 1 }, .starts_at = at(150), .ends_at = at(900), .updated_at = at(200) };
-    begin(&w, false);
-    put(&w, "s", "1", "", "", 100, 1);
-    struct alert_slot *old = put(&w, "t", "", "1", "", 900, 1), *fresh;
-    assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
-    alert_store_put(w.alerts, at(200), &spec, &fresh);
-    assert_true(muted(&w, old, 200));
-    assert_false(muted(&w, fresh, 200));
-    end(&w);
+    for (int32_t later_ns = 0; later_ns <= 1; later_ns++) {
+        struct world w;
+        struct label l = { STR("t"), STR("1") };
+        const struct alert_spec spec = { .labels = { &l, 1 }, .starts_at = { at(100).s, later_ns }, .ends_at = at(900),
+                                         .updated_at = at(200) };
+        begin(&w, false);
+        put(&w, "s", "1", "", "", 100, 1);
+        struct alert_slot *old = put(&w, "t", "", "1", "", 900, 1), *fresh;
+        assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
+        alert_store_put(w.alerts, at(200), &spec, &fresh);
+        inhibitor_gc(w.in, at(200));
+        assert_true(muted(&w, old, 200));
+        assert_int_equal(muted(&w, fresh, 200), later_ns == 0);
+        end(&w);
+    }
 }
 
 static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(void **state)
@@ -265,6 +272,49 @@ static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void
     end(&w);
 }
 
+static void alerts_that_no_rule_concerns_cost_no_memory_under_any_rules(void **state)
+{
+    (void)state;
+    struct world w;
+    struct alert_slot *v[500];
+    begin(&w, false);
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "a%zu", i);
+        v[i] = put(&w, name, "", "", "", 900, 0);
+    }
+    for (int reloads = 0; reloads < 3; reloads++) {
+        inhibitor_free(w.in);
+        w.in = inhibitor_new(&w.rule, 1, w.alerts);
+        assert_false(muted(&w, v[0], 1));
+        const uint64_t before = alloc_count();
+        for (size_t i = 0; i < ARRAY_LEN(v); i++)
+            assert_false(muted(&w, v[i], 1));
+        assert_int_equal(alloc_count(), before);
+    }
+    end(&w);
+    inhibitor_free(NULL);
+}
+
+static void a_source_of_several_rules_is_let_go_by_all_of_them(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    inhibitor_free(w.in);
+    const struct inhibit_rule rules[] = { { STR("reverse"), { w.target, 1 }, { w.source, 1 }, NULL, 0 }, w.rule, w.rule };
+    w.in = inhibitor_new(rules, ARRAY_LEN(rules), w.alerts);
+    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0);
+    const fingerprint fp = s->fp;
+    put(&w, "s", "1", "", "", 100, 1);
+    assert_int_equal(s->refs, 2);
+    alert_store_gc(w.alerts, at(100), &(uint32_t){ 0 }, 100);
+    inhibitor_gc(w.in, at(100));
+    assert_null(alert_store_get(w.alerts, fp));
+    assert_false(muted(&w, put(&w, "t", "", "1", "", 900, 0), 50));
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -279,6 +329,8 @@ int main(void)
         cmocka_unit_test(held_source_mutes_nothing_that_began_after_it_ran_out),
         cmocka_unit_test(of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
         cmocka_unit_test(old_rules_are_retired_in_slices_while_new_ones_take_alerts_over),
+        cmocka_unit_test(alerts_that_no_rule_concerns_cost_no_memory_under_any_rules),
+        cmocka_unit_test(a_source_of_several_rules_is_let_go_by_all_of_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
