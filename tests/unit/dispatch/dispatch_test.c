@@ -5,8 +5,10 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "dispatch/dispatch_int.h"
 #include "lib/alert_world.h"
 #include "lib/alloc_count.h"
+#include "lib/metrics_seen.h"
 #include "lib/silence_match.h"
 
 #include <stdio.h>
@@ -752,6 +754,8 @@ static void a_group_waits_unless_its_first_alert_is_older_than_the_wait(void **s
     alert_world_run(&w, 0);
     assert_int_equal(dispatch_next_flush(w.d, route_tree_at(old, 0), group_of(&w, "alertname=A")).ms, MONO_NEVER.ms);
     route_tree_release(old);
+    const struct route beyond = { .index = 1 }; /* of a tree that was larger */
+    assert_int_equal(dispatch_next_flush(w.d, &beyond, 0).ms, MONO_NEVER.ms);
     alert_world_deinit(&w);
 }
 
@@ -1424,6 +1428,241 @@ static void an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_
     alert_world_deinit(&w);
 }
 
+static void the_name_of_a_group_in_files_is_fnv_of_route_and_labels(void **state)
+{
+    (void)state;
+    assert_int_equal(dispatch_group_id(STR("{}/{a=\"b\"}/0"), 7), 9051774203836463448u);
+}
+
+static void an_event_is_what_its_kind_says_whatever_else_it_holds(void **state)
+{
+    (void)state;
+    for (enum dispatch_event_kind kind = DISPATCH_TIMER; kind <= DISPATCH_STOP; kind++) {
+        struct paused p;
+        struct alert_world *w = begin_with_peers(&p, 2);
+        alert_world_peers(w, &(struct claim_members){ (struct claim_member[]){ PAIR[0], { STR("b"), true, false } }, 2, 0 }, true);
+        struct dispatch_config config = alert_world_read(BASIC);
+        const struct alert_spec spec = { .labels = alert_world_labels(w, "alertname=B"), .starts_at = alert_world_wall(w),
+                                         .updated_at = alert_world_wall(w), .ends_at = alert_world_at(w, HOUR_MS) };
+        const struct claim_message claims[] = { { .kind = CLAIM_FAIL, .holder = STR("b") }, { .kind = CLAIM_FAIL, .holder = STR("b") } };
+        alert_world_step(w, &(struct dispatch_event){ kind, &config, &(struct dispatch_alert){ .spec = &spec }, 1,
+                                                      &(struct claim_members){ PAIR, 2, 0 }, false, &(struct notify_result){ 0 },
+                                                      claims, ARRAY_LEN(claims), 1 });
+        assert_int_equal(dispatch_is_hearing(w->d), kind == DISPATCH_PAUSED);
+        assert_int_equal(alert_store_count(w->alerts), 1 + (kind == DISPATCH_ALERTS || kind == DISPATCH_PEER_ALERTS));
+        assert_int_equal(counter_get(&dispatch_notify_stats(w->d)->claims_heard), kind == DISPATCH_CLAIMS ? 2 : 0);
+        assert_int_equal(dispatch_loaded(w->d), kind != DISPATCH_CONFIG && kind != DISPATCH_STOP);
+        alert_world_run(w, 10000);
+        assert_int_equal(w->sent_count == 0, kind == DISPATCH_PEERS || kind == DISPATCH_STOP);
+        route_tree_release(config.routes);
+        notify_receivers_release(config.receivers);
+        alert_world_deinit(w);
+    }
+    dispatch_free(NULL);
+}
+
+static void a_peer_may_tell_the_times_alone_and_what_is_older_makes_no_group(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    begin(&w);
+    alert_world_post(&w, "alertname=A", 5000);
+    alert_world_run(&w, 20000);
+    const fingerprint fp = group_of(&w, "alertname=A");
+    const struct {
+        fingerprint fp;
+        int64_t updated_ms;
+        enum alert_change change;
+    } told[] = { { fp + 1, 0, ALERT_UNKNOWN }, { fp, -30000, ALERT_OLDER }, { fp, 0, ALERT_CHANGED } };
+    for (size_t i = 0; i < ARRAY_LEN(told); i++) {
+        struct dispatch_alert a = { .times = { .fp = told[i].fp, .ends_at = alert_world_at(&w, HOUR_MS),
+                                               .updated_at = alert_world_at(&w, told[i].updated_ms) } };
+        alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_PEER_ALERTS, .alerts = &a, .alerts_count = 1 });
+        assert_int_equal(a.change, told[i].change);
+        assert_int_equal(dispatch_groups_count(w.d), a.change == ALERT_CHANGED);
+    }
+    alert_world_deinit(&w);
+}
+
+static void groups_that_wait_in_line_behind_a_closed_gate_are_flushed_once_each(void **state)
+{
+    (void)state;
+    for (int reload = 0; reload < 2; reload++) {
+        struct alert_world w;
+        int64_t delay_ms = 2500;
+        alert_world_init(&w, 1);
+        configure_timing(&w, 0, 1);
+        w.answer = slowly;
+        w.answer_arg = &delay_ms;
+        alert_world_post(&w, "alertname=A,n=a", HOUR_MS);
+        alert_world_post(&w, "alertname=B,n=b", HOUR_MS);
+        alert_world_run(&w, 2000); /* both are due again */
+        alert_world_peers(&w, NULL, false);
+        alert_world_run(&w, 1000);
+        alert_world_post(&w, "alertname=A,n=c", HOUR_MS);
+        if (reload)
+            configure_timing(&w, 0, 1);
+        alert_world_run(&w, 0);
+        alert_world_peers(&w, NULL, true);
+        alert_world_run(&w, 10000); /* the first stands in line once more, alone */
+        assert_int_equal(w.sent_count, 3);
+        expect_sent(&w, 2, 3000, "a c", NOTIFY_REASON_NEW_ALERTS);
+        alert_world_deinit(&w);
+    }
+}
+
+static size_t references(const struct alert_world *w)
+{
+    size_t n = 0;
+    const struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(w->alerts, &i)) != NULL;)
+        n += s->refs;
+    return n;
+}
+
+/* A slice is a thousand, and a group costs four beside its alerts. */
+static void a_step_flushes_or_lets_go_two_hundred_groups_of_one(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    begin(&w);
+    post_many(&w, "alertname", 300);
+    w.now = mono_add(w.now, 10000);
+    alert_world_step(&w, NULL);
+    assert_int_equal(references(&w), 300 + 200);
+    alert_world_run(&w, 1000);
+    alert_world_configure(&w, BASIC);
+    assert_int_equal(references(&w), 300 - 200);
+    alert_world_deinit(&w);
+}
+
+static void a_new_silence_is_work_for_the_next_step(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    begin(&w);
+    alert_world_post(&w, "alertname=A", HOUR_MS);
+    alert_world_run(&w, 11000);
+    alert_world_silence(&w, "alertname=A", 0, HOUR_MS);
+    assert_int_equal(dispatch_deadline(w.d).ms, 0);
+    alert_world_step(&w, NULL);
+    assert_int_equal(dispatch_deadline(w.d).ms, ALERT_WORLD_START + 40000);
+    alert_world_deinit(&w);
+}
+
+static void after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    begin(&w);
+    alert_world_run(&w, 300000);
+    alert_world_post(&w, "alertname=A", HOUR_MS);
+    alert_world_run(&w, 4000);
+    alert_world_configure(&w, "route: {receiver: r, group_by: [n], group_wait: 1m}\nreceivers: [{name: r}]\n");
+    alert_world_run(&w, 0);
+    alert_world_configure(&w, BASIC);
+    alert_world_run(&w, 0);
+    assert_int_equal(next_flush(&w, "alertname=A"), 314000);
+    alert_world_deinit(&w);
+}
+
+static void a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_beat(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    alert_world_init(&w, 1);
+    alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, false);
+    dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 30000), true });
+    alert_world_configure(&w, BASIC);
+    alert_world_post(&w, "alertname=A", HOUR_MS);
+    expect_timers(&w, dispatch_timer_news(w.d), "30000 flushed;");
+    alert_world_run(&w, 35000);
+    alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, true);
+    alert_world_run(&w, 1000);
+    assert_int_equal(next_flush(&w, "alertname=A"), 60000);
+    alert_world_post_at(&w, "alertname=B", -1000, HOUR_MS);
+    alert_world_run(&w, 5000);
+    configure_timing(&w, 5, 30);
+    alert_world_run(&w, 0);
+    assert_int_equal(next_flush(&w, "alertname=B"), 46000);
+    alert_world_deinit(&w);
+}
+
+static void what_ran_out_before_a_pause_is_not_held(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    begin(&w);
+    alert_world_post(&w, "alertname=A", 20000);
+    alert_world_run(&w, 20000);
+    alert_world_step(&w, NULL);
+    w.now = mono_add(w.now, 90000);
+    alert_world_run(&w, 0);
+    assert_int_equal(alert_store_held_count(w.alerts), 0);
+    alert_world_deinit(&w);
+}
+
+static void alerts_are_not_counted_by_state_before_there_are_groups_to_be_in(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    struct metric_registry *r = metric_registry_new();
+    alert_world_init(&w, 1);
+    metric_registry_add(r, dispatch_metrics, dispatch_metrics_count, dispatch_stats(w.d), NULL, NULL);
+    post_many(&w, "alertname", 201);
+    alert_world_run(&w, INHIBIT_GC_INTERVAL_MS);
+    dispatch_collect(w.d, alert_world_wall(&w));
+    assert_true(isnan(metric_seen_in(r, "alertmanager_alerts", "unprocessed")));
+    alert_world_peers(&w, NULL, false);
+    alert_world_configure(&w, BASIC);
+    for (int routed = 200; routed <= 201; routed++, alert_world_step(&w, NULL)) {
+        struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
+        assert_int_equal(v->alerts[200].routes != NULL, routed == 201);
+        dispatch_view_release(v);
+        dispatch_collect(w.d, alert_world_wall(&w));
+        assert_true(metric_seen_in(r, "alertmanager_alerts", "unprocessed") == routed);
+    }
+    metric_registry_free(r);
+    alert_world_deinit(&w);
+}
+
+static void neither_routing_nor_a_view_keeps_what_it_needed_before(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    size_t routing[2], viewing[2];
+    begin(&w);
+    alert_world_post(&w, "alertname=S", HOUR_MS);
+    alert_world_silence(&w, "alertname=S", 0, HOUR_MS);
+    for (size_t i = 0; i < 2; i++) {
+        alert_world_post(&w, i ? "alertname=A" : "alertname=B", HOUR_MS);
+        routing[i] = w.d->scratch.used_bytes;
+        struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), false);
+        viewing[i] = v->arena.used_bytes;
+        dispatch_view_release(v);
+    }
+    assert_true(routing[0] == routing[1] && viewing[0] == viewing[1]);
+    alert_world_deinit(&w);
+}
+
+static void the_rows_of_a_view_that_was_let_go_serve_the_next_new_one(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    struct dispatch_view *v[3];
+    const struct dispatch_alert_row *first = NULL;
+    begin(&w);
+    for (size_t i = 0; i < 3; i++) {
+        alert_world_post(&w, "alertname=A", HOUR_MS);
+        v[i] = dispatch_view(w.d, alert_world_wall(&w), i == 0);
+        first = i == 0 ? v[0]->alerts : first;
+        dispatch_view_release(i ? v[i - 1] : NULL);
+    }
+    assert_true(v[2]->alerts == first && !v[2]->groups);
+    dispatch_view_release(v[2]);
+    alert_world_deinit(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1486,6 +1725,18 @@ int main(void)
         cmocka_unit_test(a_group_is_muted_by_the_intervals_that_its_last_flush_found),
         cmocka_unit_test(an_alert_leaves_each_of_its_groups_when_that_has_told_its_end),
         cmocka_unit_test(an_alert_whose_labels_change_under_its_fingerprint_still_leaves_its_group),
+        cmocka_unit_test(the_name_of_a_group_in_files_is_fnv_of_route_and_labels),
+        cmocka_unit_test(an_event_is_what_its_kind_says_whatever_else_it_holds),
+        cmocka_unit_test(a_peer_may_tell_the_times_alone_and_what_is_older_makes_no_group),
+        cmocka_unit_test(groups_that_wait_in_line_behind_a_closed_gate_are_flushed_once_each),
+        cmocka_unit_test(a_step_flushes_or_lets_go_two_hundred_groups_of_one),
+        cmocka_unit_test(a_new_silence_is_work_for_the_next_step),
+        cmocka_unit_test(after_the_grace_a_reload_forgets_the_timers_of_groups_that_it_does_not_make),
+        cmocka_unit_test(a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_beat),
+        cmocka_unit_test(what_ran_out_before_a_pause_is_not_held),
+        cmocka_unit_test(alerts_are_not_counted_by_state_before_there_are_groups_to_be_in),
+        cmocka_unit_test(neither_routing_nor_a_view_keeps_what_it_needed_before),
+        cmocka_unit_test(the_rows_of_a_view_that_was_let_go_serve_the_next_new_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

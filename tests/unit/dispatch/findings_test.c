@@ -137,6 +137,40 @@ static void a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest(
     end(&f);
 }
 
+static void an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    const struct str ids[] = { alert_world_silence(w, "n=a", 0, HOUR_MS), alert_world_silence(w, "n=a", 0, HOUR_MS) };
+    alert_world_post_at(w, "n=a", -HOUR_MS, HOUR_MS);
+    assert_string_equal(found(&f, 0), arena_printf(&w->arena, "0 firing a 3600;0 due {}:{} r 1;0 muted a 0 by silence %.*s of me;",
+                                                   STR_ARG(ids[str_cmp(ids[0], ids[1]) > 0])).p);
+    end(&f);
+}
+
+static void an_alert_that_is_over_is_not_told_as_muted(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    alert_world_post(w, "n=a,m=1", 0);
+    assert_string_equal(found(&f, 60000), "10 due {}/{m=\"1\"}:{} r 1;");
+    end(&f);
+}
+
+static void an_alert_that_is_only_held_is_not_told_as_back(void **state)
+{
+    (void)state;
+    struct world f;
+    struct alert_world *w = begin(&f);
+    const struct wire_time alive = alert_world_wall(w);
+    alert_world_post(w, "n=a", 10000);
+    alert_store_restored(w->alerts, alive, alert_world_at(w, 10000));
+    assert_string_equal(found(&f, 10000), "10 due {}:{} r 1;"); /* at the very instant of its end */
+    end(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -145,6 +179,9 @@ int main(void)
         cmocka_unit_test(an_alert_that_is_back_after_it_ran_out_fires_again),
         cmocka_unit_test(what_mutes_an_alert_is_told_once),
         cmocka_unit_test(a_flush_tells_of_a_thousand_that_are_muted_and_the_next_of_the_rest),
+        cmocka_unit_test(an_alert_is_told_with_its_whole_age_and_with_one_of_its_silences),
+        cmocka_unit_test(an_alert_that_is_over_is_not_told_as_muted),
+        cmocka_unit_test(an_alert_that_is_only_held_is_not_told_as_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -34,6 +34,7 @@ static void order_is_job_then_instance_those_without_last(void **state)
         assert_ptr_equal(group_members_next(&m, &at), want[i]);
     assert_null(group_members_next(&m, &at));
     group_members_deinit(&m);
+    assert_true(m.count == 0 && !group_members_remove(&m, want[0]));
     alert_store_free(st);
 }
 
@@ -85,11 +86,34 @@ static void stays_in_order_through_churn(void **state)
     alert_store_free(st);
 }
 
+static void who_stands_at_the_wrong_place_is_found_all_the_same(void **state)
+{
+    (void)state;
+    struct alert_store *st = alert_store_new(&(struct alert_store_options){ 0 });
+    struct alert_slot *v[] = { put(st, "A", "", ""), put(st, "B", "", ""), put(st, "C", "", "") }, copies[3];
+    for (size_t moved = 0; moved < 3; moved++) {
+        struct members m = { 0 };
+        for (size_t i = 0; i < 3; i++) {
+            copies[i] = *v[i];
+            group_members_add(&m, &copies[i]);
+        }
+        copies[moved].value = put(st, moved == 2 ? "0" : "Z", "", "")->value;
+        assert_true(group_members_remove(&m, &copies[moved]));
+        struct member_at at = { 0 };
+        for (size_t i = 0; i < 3; i++)
+            assert_true(i == moved || group_members_next(&m, &at) == &copies[i]);
+        assert_null(group_members_next(&m, &at));
+        group_members_deinit(&m);
+    }
+    alert_store_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(order_is_job_then_instance_those_without_last),
         cmocka_unit_test(stays_in_order_through_churn),
+        cmocka_unit_test(who_stands_at_the_wrong_place_is_found_all_the_same),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,6 +7,8 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "config/config.h"
+#include "dispatch/route_config.h"
+#include "dispatch/route_int.h"
 #include "dispatch/route_print.h"
 #include "lib/alloc_count.h"
 
@@ -306,6 +308,90 @@ static void what_is_wrong_in_a_route_is_said_in_upstreams_words(void **state)
     }
 }
 
+static void from_eight_children_on_they_are_found_by_an_exact_matcher(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *routes; /* behind six that have a regex, the same */
+        size_t refs, names;
+        uint32_t match;
+    } cases[] = {
+        { "{matchers: [t=1]}", 0, 0, 7 },
+        { "{matchers: ['t=\"\"']}, {matchers: [t=1]}", 1, 1, 8 },
+        { "{matchers: [a!=1, t=2]}, {matchers: [t=1]}", 2, 1, 8 },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct loaded l;
+        char yaml[256];
+        uint32_t match;
+        (void)snprintf(yaml, sizeof yaml,
+                       "route: {receiver: r, routes: [&x {matchers: [t=~x]}, *x, *x, *x, *x, *x, %s]}\nreceivers: [{name: r}]\n",
+                       cases[i].routes);
+        load(&l, yaml);
+        const struct child_index *x = &l.tree->v[0].index;
+        assert_true(x->refs_count == cases[i].refs && x->names_count == cases[i].names && l.tree->regexes_count == 1);
+        assert_int_equal(route_tree_match(l.tree, (struct labels){ &(struct label){ STR("t"), STR("1") }, 1 }, &match, 1), 1);
+        assert_int_equal(match, cases[i].match);
+        unload(&l);
+    }
+}
+
+static void a_tree_needs_neither_the_configuration_nor_the_names_that_it_was_given(void **state)
+{
+    (void)state;
+    struct loaded l;
+    char name[] = "t";
+    const struct notify_receiver receivers[] = { { .name = STR("a") }, { .name = STR("b") } };
+    const struct notify_window windows[] = { { .name = STR("u") }, { .name = str_c(name), .n = 3 } };
+    load(&l, "route: {receiver: a, routes: [{receiver: b, matchers: [x=~y], active_time_intervals: [t, u]}]}\n"
+             "receivers: [{name: a}, {name: b}]\ntime_intervals: [{name: t}, {name: u}]\n");
+    struct route_tree *t = route_tree_new(l.config->route, &(struct route_env){ receivers, 2, windows, 2 }, &(struct err){ 0 });
+    unload(&l);
+    name[0] = 'x';
+    const struct route *r = route_tree_at(t, 1);
+    assert_true(r->receiver_index == 1 && r->mute_count == 0 && r->active_count == 2 && r->active[0].n == 3);
+    assert_true(str_eq(r->active[0].name, STR("t")) && matcher_matches_value(&r->matchers.v[0], STR("y")));
+    route_tree_release(t);
+}
+
+static void a_million_routes_and_one_are_too_many(void **state)
+{
+    (void)state;
+    static struct route_config leaves[999], branches[1000];
+    struct err err = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(branches); i++)
+        branches[i] = (struct route_config){ .routes = leaves, .routes_count = ARRAY_LEN(leaves) };
+    assert_null(route_tree_new(&(struct route_config){ .routes = branches, .routes_count = ARRAY_LEN(branches) },
+                               &(struct route_env){ 0 }, &err));
+    assert_true(err.code == ERR_LIMIT);
+    assert_string_equal(err.text, "more than 1000000 routes");
+}
+
+static void an_empty_list_beside_a_merged_wildcard_makes_one_group(void **state)
+{
+    (void)state;
+    struct loaded l;
+    load(&l, "<<: {route: {receiver: r, group_by: ['...']}}\nroute: {group_by: []}\nreceivers: [{name: r}]\n");
+    assert_false(route_tree_at(l.tree, 0)->group_by_all);
+    unload(&l);
+}
+
+static void an_objection_to_the_tree_has_the_line_of_its_route_and_no_column(void **state)
+{
+    (void)state;
+    static const char *const routes[] = { "group_wait: 1s", "receiver: x", "receiver: r, match: {a: b}",
+                                          "receiver: r, mute_time_intervals: [t]", "receiver: r, active_time_intervals: [t]" };
+    for (size_t i = 0; i < ARRAY_LEN(routes); i++) {
+        char yaml[256];
+        struct config *c;
+        struct err err = { 0 };
+        (void)snprintf(yaml, sizeof yaml, "receivers: [{name: r}]\ntime_intervals: [{name: t}]\nroute: {%s}\n", routes[i]);
+        assert_false(config_load(str_c(yaml), &(struct config_options){ .path = STR("a.yml") }, &c, NULL, &err));
+        assert_true(err.line == 3 && err.column == 0);
+        assert_int_equal(str_ends(err_text(&err), STR("root route must specify a default receiver")), i == 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -318,6 +404,11 @@ int main(void)
         cmocka_unit_test(a_child_has_all_of_its_parent_with_its_own_labels_in_between),
         cmocka_unit_test(a_router_that_has_seen_too_many_values_starts_over),
         cmocka_unit_test(what_is_wrong_in_a_route_is_said_in_upstreams_words),
+        cmocka_unit_test(from_eight_children_on_they_are_found_by_an_exact_matcher),
+        cmocka_unit_test(a_tree_needs_neither_the_configuration_nor_the_names_that_it_was_given),
+        cmocka_unit_test(a_million_routes_and_one_are_too_many),
+        cmocka_unit_test(an_empty_list_beside_a_merged_wildcard_makes_one_group),
+        cmocka_unit_test(an_objection_to_the_tree_has_the_line_of_its_route_and_no_column),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
