@@ -5,12 +5,12 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "notify/pipeline.h"
+#include "notify/notifier_int.h"
 #include "notify/receivers_config.h"
 
 #include <stdio.h>
 
-/* A notifier over real stores; receivers "r" with one or two integrations. The test plays the sender. */
+/* A notifier over real stores; receivers "r" with up to three integrations. The test plays the sender. */
 struct world {
     struct alert_store *alerts;
     struct silence_store *silences;
@@ -20,7 +20,7 @@ struct world {
     struct rng rng;
     struct notifier *nt;
     struct notify_out out;
-    struct notify_integration integrations[2];
+    struct notify_integration integrations[3];
     struct notify_receiver receiver;
     struct notify_receivers receivers;
     mono_ms now;
@@ -67,6 +67,7 @@ static void begin_with(struct world *w, size_t integrations, struct notify_optio
     notify_out_init(&w->out);
     w->integrations[0] = (struct notify_integration){ .name = "webhook", .idx = 0, .send_resolved = true };
     w->integrations[1] = (struct notify_integration){ .name = "webhook", .idx = 1, .send_resolved = false };
+    w->integrations[2] = (struct notify_integration){ .name = "webhook", .idx = 2, .send_resolved = true };
     w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations };
     w->receivers = (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
     atomic_init(&w->receivers.refs, 1);
@@ -2522,6 +2523,210 @@ static void a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin(void **st
     end(&w);
 }
 
+static void no_question_has_the_number_of_none(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 1);
+    w.nt->last_serial = UINT32_MAX;
+    advance(&w, 7500);
+    EXPECT(&w, "@7500 due 1");
+    end(&w);
+}
+
+static void a_flush_needs_no_more_scratch_than_the_one_before(void **state)
+{
+    (void)state;
+    struct world w;
+    size_t used[3];
+    begin(&w, 1);
+    for (size_t i = 0; i < 3; i++) {
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        used[i] = w.nt->scratch.used_bytes;
+    }
+    assert_int_equal(used[1], used[2]);
+    end(&w);
+}
+
+static void the_first_three_tries_of_a_group_do_not_wait_behind_later_ones(void **state)
+{
+    (void)state;
+    for (size_t tries = 2; tries <= 3; tries++) {
+        struct world w;
+        begin(&w, 1);
+        assert_true(new_group_tries(&w, 99));
+        for (size_t i = 1; i < tries; i++) {
+            answer(&w, i - 1, SEND_RETRY, "down");
+            advance(&w, until_deadline(&w));
+        }
+        advance(&w, 2000); /* longer than its next back-off */
+        for (int i = (int)tries - 1; i <= 16; i++) { /* the last of them takes what is allowed to the fresh */
+            assert_true(new_group_tries(&w, i));
+            answer(&w, w.attempts_count - 1, SEND_RETRY, "down");
+        }
+        const size_t before = w.attempts_count;
+        answer(&w, tries - 1, SEND_RETRY, "down");
+        assert_int_equal(w.attempts_count - before, tries == 3);
+        end(&w);
+    }
+}
+
+static void a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there(void **state)
+{
+    (void)state;
+    static const struct {
+        bool claims, absent; /* of the first of three; the second is plain */
+        const char *then;
+    } cases[] = { { false, false, "@30000 attempt 1" }, { false, true, "@7500 due 1" }, { true, false, "@22500 due 1" } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct claim_member v[] = { { STR("a"), false, false }, { STR("b"), false, false }, abc[2] };
+        begin(&w, 1);
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
+        v[0] = (struct claim_member){ STR("a"), cases[i].claims, cases[i].absent };
+        notifier_set_peers(w.nt, w.now, &(struct claim_members){ v, 3, 2 }, true);
+        mark(&w);
+        flush(&w, put(&w, "A", HOUR_MS));
+        advance(&w, until_deadline(&w));
+        EXPECT(&w, cases[i].then);
+        end(&w);
+    }
+}
+
+static void who_is_not_among_the_members_asks_nobody(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 2, 2, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    hear(&w, from("a", CLAIM_DUE, 1));
+    advance(&w, 30000);
+    EXPECT(&w, "@30000 attempt 1");
+    end(&w);
+}
+
+static void a_lender_that_is_missing_has_a_third_of_the_time_to_answer(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    notifier_set_peers(w.nt, w.now, &(struct claim_members){ (struct claim_member[]){ { STR("a"), false, true }, abc[1] }, 2, 1 }, true);
+    mark(&w);
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 500);
+    EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+    end(&w);
+}
+
+static void each_attempt_is_overdue_and_begun_on_its_own(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 0);
+    sender_begins(&w);
+    advance(&w, 15000);
+    answer(&w, 0, SEND_RETRY, "down");
+    assert_false(atomic_load(&w.attempts[1].n->begun));
+    answer(&w, 1, SEND_RETRY, "down");
+    EXPECT(&w, "@0 attempt 1; @14500 hangs; fail 0; @15000 answers again; retry; attempt 2; fail 0");
+    end(&w);
+}
+
+static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_only_when_it_is_overdue(void **state)
+{
+    (void)state;
+    struct world w;
+    begin_as(&w, 0);
+    sender_begins(&w);
+    advance(&w, 1000);
+    log_for_a_peer(&w);
+    advance(&w, 20000);
+    EXPECT(&w, "@0 attempt 1; @14500 hangs; fail 0; cancel");
+    end(&w);
+}
+
+static void a_held_alert_is_logged_as_firing_and_is_no_news(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    struct alert_slot *v[] = { put(&w, "A", 40000), put(&w, "B", HOUR_MS) };
+    const struct wire_time alive = wall(&w);
+    advance(&w, 60000);
+    alert_store_restored(w.alerts, alive, wall(&w));
+    flush(&w, v[0]);
+    assert_true(outcome(&w) == 1 && w.attempts_count == 0);
+    flush_with(&w, v, 2, NULL, NULL);
+    for (size_t i = 0; i < 2; i++) {
+        assert_true(w.attempts[i].n->alerts_count == 2 && !w.attempts[i].n->alerts[0].resolved);
+        answer(&w, i, SEND_DONE, "");
+    }
+    flush(&w, v[0]); /* the group still fires */
+    put(&w, "A", HOUR_MS);
+    flush_with(&w, v, 2, NULL, NULL);
+    assert_int_equal(w.attempts_count, 2);
+    end(&w);
+}
+
+static void a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route(void **state)
+{
+    (void)state;
+    struct world w;
+    struct event_lines ev = { 0 };
+    struct str last;
+    struct label group = { STR("g"), STR("1") }, route = { STR("r"), STR("2") };
+    struct matcher m = { .op = MATCH_EQ, .name = STR("team"), .value = STR("db") };
+    begin_with(&w, 1, (struct notify_options){ .events = &ev });
+    const struct notify_flush_spec spec = { .receivers = &w.receivers, .timeout_ms = 1, .inhibitor = w.inhibitor,
+                                            .group_labels = { &group, 1 }, .route_labels = { &route, 1 },
+                                            .matchers = &(struct matchers){ &m, 1 } };
+    struct notify_alert *alert = MEM_NEW(struct notify_alert);
+    alert_slot_retain(alert->slot = put(&w, "A", HOUR_MS));
+    notifier_flush(w.nt, w.now, &spec, alert, 1);
+    group.value = route.value = STR("changed");
+    step(&w);
+    assert_true(str_eq(labels_get(w.attempts[0].n->group_labels, STR("g")), STR("1")));
+    assert_true(str_eq(labels_get(w.attempts[0].n->route_labels, STR("r")), STR("2")));
+    answer(&w, 0, SEND_DONE, "");
+    assert_string_equal(event_types(&ev, &last), "n");
+    assert_true(str_contains(last, STR("\"pattern\":\"db\"")));
+    buf_deinit(&ev.lines);
+    end(&w);
+}
+
+static void an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 2);
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 60000);
+    mark(&w);
+    answer(&w, 0, SEND_DONE, "");
+    answer(&w, 1, SEND_RETRY, "down");
+    EXPECT(&w, "@0 sent; record; refused; failed");
+    end(&w);
+}
+
+static void what_ends_with_its_configuration_says_nothing_of_an_outage(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    notifier_abandon(w.nt, flush(&w, put(&w, "A", HOUR_MS)), &w.out);
+    assert_true(new_group_tries(&w, 1));
+    answer(&w, 1, SEND_RETRY, "down");
+    answer(&w, 0, SEND_DONE, "");
+    assert_int_equal(w.attempts_count, 2);
+    assert_true(new_group_tries(&w, 2));
+    answer(&w, 2, SEND_DONE, ""); /* this one wakes who waits, and ends it */
+    assert_true(w.attempts_count == 4 && w.nt->outages.count == 0);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2622,6 +2827,18 @@ int main(void)
         cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
         cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
         cmocka_unit_test(a_peer_timeout_of_a_millisecond_still_leaves_time_to_begin),
+        cmocka_unit_test(no_question_has_the_number_of_none),
+        cmocka_unit_test(a_flush_needs_no_more_scratch_than_the_one_before),
+        cmocka_unit_test(the_first_three_tries_of_a_group_do_not_wait_behind_later_ones),
+        cmocka_unit_test(a_replica_whose_neighbours_are_absent_or_plain_has_its_place_among_those_that_are_there),
+        cmocka_unit_test(who_is_not_among_the_members_asks_nobody),
+        cmocka_unit_test(a_lender_that_is_missing_has_a_third_of_the_time_to_answer),
+        cmocka_unit_test(each_attempt_is_overdue_and_begun_on_its_own),
+        cmocka_unit_test(an_attempt_that_a_peer_has_said_meanwhile_is_called_off_only_when_it_is_overdue),
+        cmocka_unit_test(a_held_alert_is_logged_as_firing_and_is_no_news),
+        cmocka_unit_test(a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
+        cmocka_unit_test(an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log),
+        cmocka_unit_test(what_ends_with_its_configuration_says_nothing_of_an_outage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
