@@ -138,11 +138,11 @@ bool receiver_defaults_check(const struct receiver_defaults *d, struct err *err)
 
 /* ---- For the kinds ---- */
 
-bool receiver_one_webhook(struct str url, struct str file, struct err *err)
+bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name, struct err *err)
 {
-    if (url.n == 0 && file.n == 0)
-        return err_set(err, ERR_INVALID, "one of webhook_url or webhook_url_file must be configured");
-    return receiver_pair(url, "webhook_url", file, "webhook_url_file", err);
+    if (a.n == 0 && b.n == 0)
+        return err_set(err, ERR_INVALID, "one of %s or %s must be configured", a_name, b_name);
+    return receiver_pair(a, a_name, b, b_name, err);
 }
 
 void receiver_inherit_http(struct receiver_common *c, const struct receiver_defaults *global)

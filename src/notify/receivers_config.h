@@ -71,8 +71,8 @@ MUST_CHECK bool receiver_defaults_check(const struct receiver_defaults *d, struc
 
 /* "at most one of A & B must be configured". */
 MUST_CHECK bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name, struct err *err);
-/* "one of webhook_url or webhook_url_file must be configured", and not both. */
-MUST_CHECK bool receiver_one_webhook(struct str url, struct str file, struct err *err);
+/* "one of A or B must be configured", and not both. */
+MUST_CHECK bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name, struct err *err);
 /* The URL with its path ending in '/'. */
 struct str receiver_url_with_slash(struct arena *a, struct str url);
 void receiver_inherit_http(struct receiver_common *c, const struct receiver_defaults *global);

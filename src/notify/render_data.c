@@ -109,7 +109,7 @@ static void strings_of(struct tval_call *c, const struct tval *self, bool values
 {
     const struct label *l = sorted_pairs(c->arena, self);
     size_t n = self->v.ref.n;
-    struct str *v = arena_alloc_array(c->arena, n + 1, sizeof *v);
+    struct str *v = arena_alloc_array(c->arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = values ? l[i].value : l[i].name;
     *out = tval_ref(&tval_strs_class, v, n);
@@ -165,15 +165,11 @@ METHOD(kv_remove)
     (void)args_count, (void)err;
     const struct label *l = self->v.ref.p;
     const struct str *names = args[0].v.ref.p;
-    struct label *v = arena_alloc_array(c->arena, self->v.ref.n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(c->arena, self->v.ref.n, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < self->v.ref.n; i++) {
-        bool keep = true;
-        for (size_t k = 0; keep && k < args[0].v.ref.n; k++)
-            keep = !str_eq(l[i].name, names[k]);
-        if (keep)
+    for (size_t i = 0; i < self->v.ref.n; i++)
+        if (!str_among(names, args[0].v.ref.n, l[i].name))
             v[n++] = l[i];
-    }
     *out = tval_ref(&kv_class, v, n);
     return true;
 }
@@ -386,7 +382,7 @@ static struct labels common(struct arena *a, const struct render_alert *const *a
     const struct labels first = n == 0       ? (struct labels){ NULL, 0 }
                                 : annotations ? alerts[0]->annotations
                                               : alerts[0]->labels;
-    struct label *v = arena_alloc_array(a, first.n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(a, first.n, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < first.n; i++) {
         bool same = true;
@@ -428,8 +424,8 @@ static void alert_from(struct arena *a, const struct notification_alert *na, str
 void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max, struct render_data *out)
 {
     size_t count = alerts_max > 0 && alerts_max < n->alerts_count ? alerts_max : n->alerts_count;
-    struct render_alert *v = arena_alloc_array(a, count + 1, sizeof *v);
-    const struct render_alert **pointers = arena_alloc_array(a, count + 1, sizeof(struct render_alert *));
+    struct render_alert *v = arena_alloc_array(a, count, sizeof *v);
+    const struct render_alert **pointers = arena_alloc_array(a, count, sizeof(struct render_alert *));
     bool firing = false;
     for (size_t i = 0; i < count; i++) {
         alert_from(a, &n->alerts[i], &v[i]);
@@ -456,7 +452,7 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *a, 
 {
     struct labels raw = n->route_labels;
     if (raw.n == 0)
-        return present((struct labels){ 0 });
+        return present(raw);
     struct render_data data;
     render_data_from(a, n, 0, &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);

@@ -242,8 +242,7 @@ const char *send_quote(struct send_attempt *at, struct str text)
 void jw_items(struct json_writer *w, struct str key, struct json_writer *items)
 {
     if (items->out->n > 0) {
-        jw_key(w, key);
-        jw_array(w);
+        jw_key_array(w, key);
         jw_raw(w, buf_view(items->out));
         jw_array_end(w);
     }
@@ -258,10 +257,8 @@ void jw_optional(struct json_writer *w, struct str key, struct str value)
 
 void jw_flag(struct json_writer *w, struct str key, bool value)
 {
-    if (!value)
-        return;
-    jw_key(w, key);
-    jw_bool(w, true);
+    if (value)
+        jw_kv_bool(w, key, true);
 }
 
 static void labels_member(struct json_writer *w, struct str key, struct labels ls)
@@ -287,8 +284,7 @@ struct str send_data_body(struct send_render *r, const char *version, size_t tru
     jw_kv(w, STR("externalURL"), d->external_url);
     jw_kv(w, STR("version"), str_c(version));
     jw_kv(w, STR("groupKey"), n->group_key);
-    jw_key(w, STR("truncatedAlerts"));
-    jw_u64(w, truncated);
+    jw_kv_u64(w, STR("truncatedAlerts"), truncated);
     return send_object_end(r->at, w);
 }
 

@@ -36,7 +36,7 @@ static int entry_order(const void *a, const void *b)
 static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered, struct json_writer *w,
                       struct err *err)
 {
-    struct entry *v = arena_alloc_array(r->at->arena, n->n + 1, sizeof *v);
+    struct entry *v = arena_alloc_array(r->at->arena, n->n, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < n->n; i++) {
         const struct yaml_node *key = n->pairs[i].key;

@@ -31,7 +31,7 @@ static bool check(struct binding *b, void *object, struct err *err)
 {
     const struct discord_config *c = object;
     (void)b;
-    return receiver_one_webhook(c->webhook_url, c->webhook_url_file, err);
+    return receiver_one_of(c->webhook_url, "webhook_url", c->webhook_url_file, "webhook_url_file", err);
 }
 
 /* ---- Sending ---- */

@@ -243,12 +243,8 @@ static bool take_phrase(struct cursor *c, bool *spaced)
         for (size_t i = 0; quoted && ok && i < ignored.n; i++)
             *spaced |= !is_atom((unsigned char)ignored.p[i]);
         buf_deinit(&ignored);
-        if (!ok && words == 0) {
-            err_wrap(c->err, "mail: missing word in phrase");
-            return false;
-        }
         if (!ok)
-            return true;
+            return words > 0 || err_wrap(c->err, "mail: missing word in phrase");
         *spaced |= words > 0;
     }
 }
@@ -303,9 +299,7 @@ static bool take_list(struct cursor *c)
             continue;
         if (!take_address(c, true) || !skip(c))
             return false;
-        if (c->s.n == 0)
-            return true;
-        if (peek(c) != ',')
+        if (c->s.n > 0 && peek(c) != ',')
             return fail(c, "expected comma");
         while (take(c, ','))
             skip_space(c);

@@ -33,9 +33,7 @@ static bool check(struct binding *b, void *object, struct err *err)
     const struct http_client_config *http = c->common.http_config;
     bool token = c->alert_source_token.n || c->alert_source_token_file.n;
     (void)b;
-    if (c->url.n == 0 && c->url_file.n == 0)
-        return err_set(err, ERR_INVALID, "one of url or url_file must be configured");
-    if (!receiver_pair(c->url, "url", c->url_file, "url_file", err) ||
+    if (!receiver_one_of(c->url, "url", c->url_file, "url_file", err) ||
         !receiver_pair(c->alert_source_token, "alert_source_token", c->alert_source_token_file,
                        "alert_source_token_file", err))
         return false;

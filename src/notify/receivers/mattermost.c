@@ -149,9 +149,8 @@ static void write_fields(struct json_writer *into, const struct mattermost_attac
         jw_object(w);
         jw_optional(w, STR("title"), send_text(r, f->title));
         jw_optional(w, STR("value"), send_text(r, f->value));
-        if (f->is_short != TRISTATE_ABSENT) {
+        if (f->is_short != TRISTATE_ABSENT)
             jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_TRUE);
-        }
         jw_object_end(w);
     }
     jw_items(into, STR("fields"), w);

@@ -41,19 +41,12 @@ static const struct bind fields[] = {
     BIND_BOOL(struct pushover_config, monospace, "monospace", "Monospaced text."),
 };
 
-static bool one_of(struct str a, const char *a_name, struct str b, const char *b_name, struct err *err)
-{
-    if (a.n == 0 && b.n == 0)
-        return err_set(err, ERR_INVALID, "one of %s or %s must be configured", a_name, b_name);
-    return receiver_pair(a, a_name, b, b_name, err);
-}
-
 static bool check(struct binding *b, void *object, struct err *err)
 {
     const struct pushover_config *c = object;
     (void)b;
-    if (!one_of(c->user_key, "user_key", c->user_key_file, "user_key_file", err) ||
-        !one_of(c->token, "token", c->token_file, "token_file", err))
+    if (!receiver_one_of(c->user_key, "user_key", c->user_key_file, "user_key_file", err) ||
+        !receiver_one_of(c->token, "token", c->token_file, "token_file", err))
         return false;
     if (c->html && c->monospace)
         return err_set(err, ERR_INVALID, "at most one of monospace & html must be configured");

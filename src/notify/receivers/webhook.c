@@ -49,9 +49,7 @@ static bool check(struct binding *b, void *object, struct err *err)
 {
     const struct webhook_config *c = object;
     (void)b;
-    if (c->url.n == 0 && c->url_file.n == 0)
-        return err_set(err, ERR_INVALID, "one of url or url_file must be configured");
-    return receiver_pair(c->url, "url", c->url_file, "url_file", err);
+    return receiver_one_of(c->url, "url", c->url_file, "url_file", err);
 }
 
 /* ---- Sending ---- */

@@ -117,6 +117,66 @@ static void slashes_end_paths(void **state)
     arena_deinit(&a);
 }
 
+static void global_has_one_of_each_pair_at_most_and_a_token_only_beside_the_apps_url(void **state)
+{
+    (void)state;
+    static const char *const pairs[] = { "slack_app_token", "slack_api_url", "opsgenie_api_key", "victorops_api_key",
+                                         "telegram_bot_token", "smtp_auth_password", "rocketchat_token", "rocketchat_token_id",
+                                         "smtp_auth_secret", "wechat_api_secret", "mattermost_webhook_url" };
+    static const struct {
+        struct receiver_defaults d;
+        bool ok;
+    } slack[] = {
+        { { .slack_app_token = STR_INIT("t"), .slack_app_url = STR_INIT("app") }, true },
+        { { .slack_api_url = STR_INIT("u"), .slack_app_url = STR_INIT("app") }, true },
+        { { .slack_app_token = STR_INIT("t"), .slack_api_url = STR_INIT("u"), .slack_app_url = STR_INIT("u") }, true },
+        { { .slack_app_token = STR_INIT("t"), .slack_api_url = STR_INIT(BIND_SECRET_TEXT), .slack_api_url_file = STR_INIT("f") }, true },
+        { { .slack_app_token = STR_INIT("t"), .slack_api_url = STR_INIT("u") }, false },
+        { { .slack_app_token_file = STR_INIT("t"), .slack_api_url_file = STR_INIT("f"), .slack_app_url = STR_INIT("app") }, false },
+    };
+    struct arena a;
+    struct err err = { 0 };
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < ARRAY_LEN(pairs); i++) {
+        struct yaml_doc doc;
+        struct receiver_defaults d = { 0 };
+        assert_true(yaml_parse(&doc, arena_printf(&a, "{%s: 'http://a', %s_file: f}", pairs[i], pairs[i]), &err));
+        assert_true(bind_document(&(struct binding){ .arena = &a }, &receiver_defaults_bind, doc.root, &d, &err));
+        assert_false(receiver_defaults_check(&d, &err));
+        assert_string_equal(err.text, arena_printf(&a, "at most one of %s & %s_file must be configured", pairs[i], pairs[i]).p);
+        yaml_doc_deinit(&doc);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(slack); i++)
+        assert_int_equal(receiver_defaults_check(&slack[i].d, &err), slack[i].ok);
+    arena_deinit(&a);
+}
+
+static void a_pair_is_inherited_whole_or_member_by_member(void **state)
+{
+    (void)state;
+    for (int own = 0; own < 4; own++) {
+        const struct str text = own & 1 ? STR("t") : STR_EMPTY, file = own & 2 ? STR("f") : STR_EMPTY;
+        struct str whole[] = { text, file }, members[] = { text, file };
+        struct err err = { 0 };
+        receiver_inherit_pair(&whole[0], &whole[1], STR("T"), STR("F"));
+        receiver_inherit_members(&members[0], &members[1], STR("T"), STR("F"));
+        assert_true(str_eq(whole[0], own ? text : STR("T")) && str_eq(whole[1], own ? file : STR("F")));
+        assert_true(str_eq(members[0], text.n ? text : STR("T")) && str_eq(members[1], file.n ? file : STR("F")));
+        assert_int_equal(receiver_one_of(text, "a", file, "b", &err), own == 1 || own == 2);
+        assert_string_equal(err.text, own == 0 ? "one of a or b must be configured" : own == 3 ? "at most one of a & b must be configured" : "");
+        assert_int_equal(receiver_inherit_url(&(struct str){ text.p, text.n }, file, "none", &err), own != 0);
+    }
+}
+
+static void a_smarthost_is_left_out_only_if_it_is_empty(void **state)
+{
+    (void)state;
+    struct smtp_smarthost h = { 0 };
+    assert_true(smtp_smarthost_scalar.parse(NULL, STR_EMPTY, &h, NULL) && smtp_smarthost_scalar.is_zero(&h));
+    assert_false(smtp_smarthost_scalar.is_zero(&(struct smtp_smarthost){ .port = STR("1") }));
+    assert_false(smtp_smarthost_scalar.is_zero(&(struct smtp_smarthost){ .host = STR("h") }));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -124,6 +184,9 @@ int main(void)
         cmocka_unit_test(host_and_port_are_told_apart),
         cmocka_unit_test(the_table_is_complete),
         cmocka_unit_test(slashes_end_paths),
+        cmocka_unit_test(global_has_one_of_each_pair_at_most_and_a_token_only_beside_the_apps_url),
+        cmocka_unit_test(a_pair_is_inherited_whole_or_member_by_member),
+        cmocka_unit_test(a_smarthost_is_left_out_only_if_it_is_empty),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -174,6 +174,10 @@ static void payloads_are_rendered_and_decoded(void **state)
     check_tree("t: '{{ \"- {{ $value }}\" }}'\n", "{\"t\":\"- {{ $value }}\"}\n");
     check_tree("t: '[\"a\\/b\"]'\n", "{\"t\":\"[\\\"a\\\\/b\\\"]\"}\n"); /* JSON, but no YAML */
     check_tree("", "null\n");
+    check_tree("[18446744073709551615, -1, '', 2001-02-03, '{{ \"2001-02-03\" }}']", "[18446744073709551615,-1,null,\"2001-02-03\",\"2001-02-03\"]\n");
+    check_tree("b: 1\n'{{ \"a\" }}': 2\na: 3\n'{{ \"b\" }}': 4\n", "{\"a\":3,\"b\":4}\n"); /* sorted, and the later one wins */
+    check_tree("'{{ `{\"{{ 1 }}\": [\"{{ 2 }}\"]}` }}'", "{\"{{ 1 }}\":[\"{{ 2 }}\"]}\n");    /* not rendered again */
+    check_tree("'a: {[b]: c}'", "\"a: {[b]: c}\"\n");
 }
 
 static void the_first_template_that_fails_is_told(void **state)
@@ -300,6 +304,41 @@ static void a_token_that_is_put_again_is_the_newest(void **state)
     send_cache_free(NULL);
 }
 
+static void a_payload_fails_with_its_first_key_or_value_that_does(void **state)
+{
+    static const char broken[] = "template: :1:3: executing \"\" at <.X>: can't evaluate field X in type *template.Data";
+    (void)state;
+    check_tree("'{{ .X }}': 1", broken);
+    check_tree("a: [1, '{{ .X }}']", broken);
+    check_tree("a: ['.inf']", "json: unsupported value: +Inf");
+}
+
+static void a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least(void **state)
+{
+    struct drive d;
+    struct send_render r;
+    int fds[2];
+    char line[1024] = "";
+    (void)state;
+    drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
+    send_render_init(&r, &d.at, 0);
+    assert_int_equal(pipe(fds), 0);
+    log_set_fd(fds[1]);
+    send_text(&r, STR("all"));
+    r.bytes_left = 3;
+    assert_str(send_text(&r, STR("{{ range .Alerts }}xx{{ end }}")), "xx");
+    assert_int_equal(r.bytes_left, SEND_FIELD_BYTES_MIN);
+    r.bytes_left = 1;
+    send_text(&r, STR("{{ range .Alerts }}xx{{ end }}")); /* fails, and is told by who fails */
+    log_set_fd(2);
+    close(fds[1]);
+    assert_true(read(fds[0], line, sizeof line - 1) > 0);
+    close(fds[0]);
+    assert_non_null(strstr(line, "msg=\"A template was given only the first alerts of a group\" receiver=team given=1 num_alerts=2"));
+    assert_string_equal(strchr(line, '\n'), "\n");
+    drive_end(&d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -317,6 +356,8 @@ int main(void)
         cmocka_unit_test(route_labels_are_not_rendered_twice),
         cmocka_unit_test(what_a_service_says_is_cut_in_errors),
         cmocka_unit_test(a_token_that_is_put_again_is_the_newest),
+        cmocka_unit_test(a_payload_fails_with_its_first_key_or_value_that_does),
+        cmocka_unit_test(a_text_of_fewer_alerts_is_logged_and_a_later_one_has_64_kib_at_least),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
