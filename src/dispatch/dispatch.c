@@ -524,6 +524,7 @@ static void collect_by_group(struct dispatch *d, struct wire_time now)
 {
     metric_vec_clear(d->stats.alerts);
     for (size_t i = 0; i < d->groups_count; i++) {
+        ASSERT(d->groups[i]->at == i); /* G1 of group.c */
         size_t counts[ARRAY_LEN(state_names)] = { 0 };
         struct member_at at = { 0 };
         const struct alert_slot *s;

@@ -309,6 +309,7 @@ mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r, fin
     if (d->phase != PHASE_RUNNING || r->index >= route_tree_count(d->config.routes) || route_tree_at(d->config.routes, r->index) != r)
         return MONO_NEVER;
     const struct group *g = map64_get(&d->by_route[r->index], group_labels);
+    ASSERT(!g || g->due || timer_is_armed(&g->timer)); /* G6 */
     return !g ? MONO_NEVER : g->due || g->flush ? g->tick : g->timer.deadline;
 }
 
@@ -356,6 +357,7 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
 
 static void set_muted_by(struct dispatch *d, struct group *g, const struct str *names, size_t n)
 {
+    ASSERT(!g->muted_by == !g->muted_by_count);
     if (n == 0 && !g->muted_by)
         return;
     mem_free(g->muted_by);

@@ -75,6 +75,7 @@ static void split_run(struct members *m, uint32_t at)
 
 void group_members_add(struct members *m, struct alert_slot *s)
 {
+    ASSERT(m->runs_count <= m->count); /* M1 */
     if (m->runs_count == 0)
         insert_run(m, 0, (struct member_run){ 0 });
     uint32_t at = find_run(m, s);
@@ -108,6 +109,7 @@ bool group_members_remove(struct members *m, const struct alert_slot *s)
     while (found != s)
         if ((found = group_members_next(m, &behind)) == NULL)
             return false;
+    ASSERT(m->count > 0 && behind.i > 0);
     const uint32_t at = behind.run;
     struct member_run *r = &m->runs[at];
     memmove(r->v + behind.i - 1, r->v + behind.i, (r->n - behind.i) * sizeof *r->v);

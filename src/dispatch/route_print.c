@@ -21,6 +21,7 @@ static size_t shown_children(const struct printer *p, const struct route *r, uin
     size_t n = 0;
     for (size_t i = 0; i < r->children_count; i++) {
         const struct route *child = route_tree_at(p->t, r->children[i]);
+        ASSERT(child->parent == r);
         if (p->ls && !matchers_match(&child->matchers, *p->ls))
             continue;
         out[n++] = r->children[i];

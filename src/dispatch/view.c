@@ -167,6 +167,7 @@ static void set_group(struct maker *m, size_t i, const struct group *g)
     struct dispatch_group_row *row = &m->c->view.groups[i];
     atomic_fetch_add_explicit(&g->head->refs, 1, memory_order_relaxed);
     m->c->heads[i] = g->head;
+    ASSERT(route_tree_at(m->c->view.routes, g->route->index) == g->route); /* V2 */
     row->route = g->route;
     row->labels = g->head->labels;
     row->key = g->head->key;
@@ -261,6 +262,7 @@ struct dispatch_view *dispatch_view(struct dispatch *d, struct wire_time now, bo
         }
         make(d, c, now, groups);
     }
+    ASSERT(!groups || d->view->groups);
     atomic_fetch_add_explicit(&d->view->refs, 1, memory_order_relaxed);
     return d->view;
 }
