@@ -133,6 +133,7 @@ static void log_merged(void *arg, struct str key)
     uint64_t claim = claim_key(key);
     claims_logged(nt->claims, claim, notify_entry_time(nt, key));
     for (struct run *t = map64_get(&nt->by_claim, claim); t; t = t->same) {
+        ASSERT(t->claim == claim);
         t->undecided = true;
         t->serial = 0; /* what was asked or allowed was another thing to say */
         t->go_until = (mono_ms){ 0 };
@@ -372,7 +373,8 @@ static void run_step(struct stage_call *c, struct run *r)
 static void make_runs(struct notify_flush *f)
 {
     struct notifier *nt = f->nt;
-    ASSERT(!f->runs && f->left > 0);
+    ASSERT(f->stage == AT_WAIT && !f->runs);
+    ASSERT(f->left > 0); /* else a stage had ended it */
     f->runs_count = f->runs_open = f->receiver->n;
     f->runs = mem_alloc_array(f->runs_count, sizeof *f->runs);
     for (size_t i = 0; i < f->runs_count; i++) {
@@ -705,6 +707,7 @@ static void result_retry(struct stage_call *c, struct run *r, const struct notif
 
 static void result_fail(struct stage_call *c, struct run *r, const struct notify_result *res)
 {
+    ASSERT(!r->outage); /* it left the list when it tried */
     if (!r->flush->abandoned && mono_before(r->attempt_at, notify_turn_planned(r))) { /* U5 of turns.c */
         r->tries++;
         r->next_at = notify_turn_planned(r);

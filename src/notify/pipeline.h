@@ -1,7 +1,7 @@
 /* The pipeline: what happens to a group's alerts from the tick of its timer to the entry in the notification log. A flush
  * walks a table of stages; those up to the silence filter run once per flush, the rest once per integration of the
- * receiver, side by side. A stage passes, ends the walk (nothing is left to say), waits (for a time, a turn, an answer)
- * or fails. Sending is somebody else's work: an attempt is an effect, its result an event.
+ * receiver, side by side. A stage passes, ends the walk (nothing is left to say), or waits (for a time, a turn, an
+ * answer). Sending is somebody else's work: an attempt is an effect, its result an event.
  *
  *     settle -> inhibit -> time -> silence -> hash -> [ wait -> dedup -> send -> record ] for each integration
  *                                                         ^________________|  failed, worth another attempt

@@ -208,6 +208,7 @@ static void mute_again(struct stage_call *c, struct run *r)
 static void look_again(struct stage_call *c, struct run *r, bool anew)
 {
     struct notify_flush *f = r->flush;
+    ASSERT(f->left <= r->left); /* what a run has muted stays so */
     struct hash_lists *l = arena_alloc(&f->arena, sizeof *l);
     uint8_t *states = arena_alloc(&f->arena, f->alerts_count);
     lists_init(l, &f->arena, f->left);
@@ -254,6 +255,7 @@ static enum notify_reason compare(struct stage_call *c, const struct run *r, boo
 
 bool notify_is_said(struct stage_call *c, struct run *r)
 {
+    ASSERT(r->attempt); /* of any other run decide() says it, which looks again */
     struct nflog_entry entry = { .timestamp = WIRE_TIME_ZERO };
     r->undecided = false;
     return nflog_query(c->nt->log, &c->nt->scratch, r->key, &entry) && compare(c, r, true, &entry) == NOTIFY_REASON_NONE;
@@ -365,6 +367,7 @@ static void begin_build(struct run *r, const struct nflog_entry *entry)
     struct notify_flush *f = r->flush;
     struct notification *n = notification_new();
     size_t count = r->integration->send_resolved ? f->left : r->hashes->log_firing_count;
+    ASSERT(count > 0);
     n->alerts = arena_alloc_array(&n->arena, count, sizeof *n->alerts);
     n->receiver = arena_str(&n->arena, f->receiver->name);
     n->group_key = arena_str(&n->arena, f->group_key);
@@ -436,6 +439,7 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
     ASSERT(!r->attempt && !f->abandoned); /* E3, E4 */
     ASSERT(r->why != NOTIFY_REASON_NONE && r->built == f->alerts_count); /* T2 */
     ASSERT(!nt->held);
+    ASSERT(r->admitted); /* O1 of outage.c */
     notify_turn_begin(c, r);
     r->attempt = ++nt->last_attempt;
     r->attempts++;

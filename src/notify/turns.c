@@ -267,6 +267,7 @@ static struct str lender_name(const struct notifier *nt)
 static mono_ms silence_over(const struct run *r)
 {
     const struct notifier *nt = r->flush->nt;
+    ASSERT(r->serial && nt->lender < nt->members.n);
     bool may_be_gone = is_lender(nt) || nt->members.v[nt->lender].absent; /* nobody has to answer then */
     int64_t wait_ms = may_be_gone ? answer_ms(nt) / 3 : answer_ms(nt);
     if (nt->lender_silent && !is_lender(nt))
@@ -318,6 +319,7 @@ static void offer(struct stage_call *c, const struct run *r)
 mono_ms notify_turn_ask(struct stage_call *c, struct run *r)
 {
     struct notifier *nt = c->nt;
+    ASSERT(r->admitted); /* who is spared takes nobody's turn */
     if (notify_turn_is_offered_first(c, r)) {
         r->offered_until = mono_add(c->now, answer_ms(nt));
         offer(c, r);
@@ -375,6 +377,7 @@ static void give_up_in_time(struct stage_call *c, struct run *r)
 void notify_turn_overdue(struct stage_call *c, struct run *r)
 {
     struct notifier *nt = c->nt;
+    ASSERT(r->attempt);
     if (r->overdue) {
         give_up_in_time(c, r);
         return;
@@ -484,6 +487,7 @@ static void answer(struct notifier *nt, mono_ms now, const struct claim_message 
 
 static void hear_answer(struct notifier *nt, mono_ms now, const struct claim_message *m)
 {
+    ASSERT(m->kind == CLAIM_YES || m->kind == CLAIM_BUSY);
     if (m->kind == CLAIM_BUSY && is_lender(nt))
         claims_taken(nt->claims, now, m);
     for (struct run *t = map64_get(&nt->by_claim, m->key); t; t = t->same) {

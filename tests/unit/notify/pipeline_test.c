@@ -2727,6 +2727,28 @@ static void what_ends_with_its_configuration_says_nothing_of_an_outage(void **st
     end(&w);
 }
 
+static void a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight(void **state)
+{
+    (void)state;
+    for (int queued = 0; queued < 2; queued++) {
+        struct world w;
+        begin(&w, 2);
+        struct notify_flush *f = flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_RETRY, "down");
+        notifier_hold(w.nt, w.now, queued);
+        notifier_hold(w.nt, w.now, false);
+        notifier_abandon(w.nt, f, &w.out);
+        assert_int_equal(notifier_next_turn(w.nt).ms, MONO_NEVER.ms);
+        peers(&w, 2, 0, true);
+        log_for_a_peer(&w);
+        assert_true(new_group_tries(&w, 1));
+        answer(&w, 2, SEND_DONE, "");
+        advance(&w, 5000);
+        assert_int_equal(w.attempts_count, 4);
+        end(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -2839,6 +2861,7 @@ int main(void)
         cmocka_unit_test(a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
         cmocka_unit_test(an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log),
         cmocka_unit_test(what_ends_with_its_configuration_says_nothing_of_an_outage),
+        cmocka_unit_test(a_run_that_was_abandoned_is_woken_by_nothing_while_its_sibling_is_in_flight),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
