@@ -28,6 +28,7 @@ static uint32_t find_run(const struct members *m, const struct alert_slot *s)
     uint32_t lo = 0, hi = m->runs_count;
     while (hi - lo > 1) {
         uint32_t mid = lo + (hi - lo) / 2;
+        ASSERT(m->runs[mid].n > 0); /* M1 */
         if (compare(m->runs[mid].v[0], s) <= 0)
             lo = mid;
         else
@@ -52,6 +53,7 @@ static uint32_t find_place(const struct member_run *r, const struct alert_slot *
 
 static void insert_run(struct members *m, uint32_t at, struct member_run r)
 {
+    ASSERT(at <= m->runs_count);
     if (m->runs_count == m->runs_capacity) {
         m->runs_capacity = m->runs_capacity ? m->runs_capacity * 2 : 1;
         m->runs = mem_realloc_array(m->runs, m->runs_capacity, sizeof *m->runs);
@@ -73,6 +75,7 @@ static void split_run(struct members *m, uint32_t at)
 
 void group_members_add(struct members *m, struct alert_slot *s)
 {
+    ASSERT(m->runs_count <= m->count); /* M1 */
     if (m->runs_count == 0)
         insert_run(m, 0, (struct member_run){ 0 });
     uint32_t at = find_run(m, s);
@@ -87,6 +90,7 @@ void group_members_add(struct members *m, struct alert_slot *s)
         r->v = mem_realloc_array(r->v, r->capacity, sizeof *r->v);
     }
     uint32_t place = find_place(r, s);
+    ASSERT(place == r->n || r->v[place] != s); /* not in yet */
     memmove(r->v + place + 1, r->v + place, (r->n - place) * sizeof *r->v);
     r->v[place] = s;
     r->n++;
@@ -97,14 +101,18 @@ bool group_members_remove(struct members *m, const struct alert_slot *s)
 {
     if (m->runs_count == 0)
         return false;
-    uint32_t at = find_run(m, s);
+    struct member_at behind = { .run = find_run(m, s) };
+    behind.i = find_place(&m->runs[behind.run], s);
+    const struct alert_slot *found = group_members_next(m, &behind);
+    if (found != s) /* not where it belongs: it may be anywhere */
+        behind = (struct member_at){ 0 };
+    while (found != s)
+        if ((found = group_members_next(m, &behind)) == NULL)
+            return false;
+    ASSERT(m->count > 0 && behind.i > 0);
+    const uint32_t at = behind.run;
     struct member_run *r = &m->runs[at];
-    uint32_t place = find_place(r, s);
-    while (place < r->n && r->v[place] != s && compare(r->v[place], s) == 0)
-        place++;
-    if (place == r->n || r->v[place] != s)
-        return false;
-    memmove(r->v + place, r->v + place + 1, (r->n - place - 1) * sizeof *r->v);
+    memmove(r->v + behind.i - 1, r->v + behind.i, (r->n - behind.i) * sizeof *r->v);
     m->count--;
     if (--r->n == 0) {
         mem_free(r->v);

@@ -58,7 +58,9 @@ struct view_pool *dispatch_view_pool_new(void)
 
 void dispatch_view_pool_release(struct view_pool *p)
 {
-    if (atomic_fetch_sub_explicit(&p->refs, 1, memory_order_acq_rel) != 1)
+    unsigned before = atomic_fetch_sub_explicit(&p->refs, 1, memory_order_acq_rel);
+    ASSERT(before > 0);
+    if (before != 1)
         return;
     mem_free(atomic_load(&p->spare));
     mem_free(p);
@@ -67,6 +69,7 @@ void dispatch_view_pool_release(struct view_pool *p)
 /* Room for count rows; what is in the first ones stays if the block is kept. */
 static void reserve_rows(struct view_cache *c, size_t count)
 {
+    ASSERT(c->retained <= (c->rows ? c->rows->capacity : 0)); /* V3: rows of the pool hold no references */
     if (!c->rows)
         c->rows = atomic_exchange(&c->pool->spare, NULL);
     if (!c->rows || c->rows->capacity < count) {
@@ -92,6 +95,7 @@ static void set_silences(struct maker *m, struct dispatch_alert_row *row, struct
 {
     struct arena *a = &m->c->view.arena;
     size_t n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
+    ASSERT(n <= ARRAY_LEN(m->ids));
     row->silenced_by_count = (uint32_t)n;
     row->silenced_by = NULL;
     if (n == 0)
@@ -163,6 +167,7 @@ static void set_group(struct maker *m, size_t i, const struct group *g)
     struct dispatch_group_row *row = &m->c->view.groups[i];
     atomic_fetch_add_explicit(&g->head->refs, 1, memory_order_relaxed);
     m->c->heads[i] = g->head;
+    ASSERT(route_tree_at(m->c->view.routes, g->route->index) == g->route); /* V2 */
     row->route = g->route;
     row->labels = g->head->labels;
     row->key = g->head->key;
@@ -184,6 +189,7 @@ static void set_groups(struct maker *m)
 {
     struct dispatch *d = m->d;
     struct view_cache *c = m->c;
+    ASSERT(!c->view.groups && !c->heads);
     c->view.groups = mem_alloc_array(d->groups_count, sizeof *c->view.groups);
     c->heads = mem_alloc_array(d->groups_count, sizeof(struct group_head *));
     c->view.groups_count = d->groups_count;
@@ -256,6 +262,7 @@ struct dispatch_view *dispatch_view(struct dispatch *d, struct wire_time now, bo
         }
         make(d, c, now, groups);
     }
+    ASSERT(!groups || d->view->groups);
     atomic_fetch_add_explicit(&d->view->refs, 1, memory_order_relaxed);
     return d->view;
 }

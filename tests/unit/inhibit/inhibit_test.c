@@ -5,6 +5,9 @@
 #include <cmocka.h>
 
 #include "inhibit/inhibit.h"
+#include "lib/alloc_count.h"
+
+#include <stdio.h>
 
 struct world {
     struct alert_store *alerts;
@@ -55,6 +58,16 @@ static bool muted(struct world *w, struct alert_slot *s, int64_t now)
 {
     fingerprint by;
     return inhibitor_query(w->in, at(now), s, &by);
+}
+
+/* Each rule that keeps an alert as a source holds it once. */
+static size_t sources_count(const struct world *w)
+{
+    size_t n = 0;
+    const struct alert_slot *s;
+    for (uint32_t i = 0; (s = alert_store_next(w->alerts, &i)) != NULL;)
+        n += s->refs;
+    return n;
 }
 
 static void source_mutes_target_until_it_ends(void **state)
@@ -132,7 +145,7 @@ static void collection_empties_the_slot_of_its_values_even_if_another_was_named(
     struct alert_slot *t = put(&w, "t", "", "1", "", 900, 0);
     assert_true(muted(&w, t, 50));
     inhibitor_gc(w.in, at(100)); /* "short" goes, and takes the index entry that names "long" */
-    assert_int_equal(inhibitor_sources_count(w.in), 1);
+    assert_int_equal(sources_count(&w), 1);
     assert_false(muted(&w, t, 100));
     put(&w, "long", "1", "", "", 900, 101); /* received again: indexed again */
     assert_true(muted(&w, t, 101));
@@ -148,10 +161,11 @@ static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(voi
     uint32_t cursor = 0;
     alert_store_gc(w.alerts, at(100), &cursor, 100);
     assert_false(s->listed);
-    assert_int_equal(inhibitor_sources_count(w.in), 1); /* its own copy, as upstream */
+    const fingerprint fp = s->fp;
+    assert_ptr_equal(alert_store_get(w.alerts, fp), s); /* its own copy, as upstream */
     assert_true(muted(&w, t, 99));
     inhibitor_gc(w.in, at(100));
-    assert_int_equal(inhibitor_sources_count(w.in), 0); /* and the slot is gone with it */
+    assert_null(alert_store_get(w.alerts, fp));
     end(&w);
 }
 
@@ -193,17 +207,21 @@ static void new_rules_forget_what_the_old_ones_remembered(void **state)
 static void held_source_mutes_nothing_that_began_after_it_ran_out(void **state)
 {
     (void)state;
-    struct world w;
-    struct label l = { STR("t"), STR("1") };
-    const struct alert_spec spec = { .labels = { &l, 1 }, .starts_at = at(150), .ends_at = at(900), .updated_at = at(200) };
-    begin(&w, false);
-    put(&w, "s", "1", "", "", 100, 1);
-    struct alert_slot *old = put(&w, "t", "", "1", "", 900, 1), *fresh;
-    assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
-    alert_store_put(w.alerts, at(200), &spec, &fresh);
-    assert_true(muted(&w, old, 200));
-    assert_false(muted(&w, fresh, 200));
-    end(&w);
+    for (int32_t later_ns = 0; later_ns <= 1; later_ns++) {
+        struct world w;
+        struct label l = { STR("t"), STR("1") };
+        const struct alert_spec spec = { .labels = { &l, 1 }, .starts_at = { at(100).s, later_ns }, .ends_at = at(900),
+                                         .updated_at = at(200) };
+        begin(&w, false);
+        put(&w, "s", "1", "", "", 100, 1);
+        struct alert_slot *old = put(&w, "t", "", "1", "", 900, 1), *fresh;
+        assert_int_equal(alert_store_restored(w.alerts, at(50), at(200)), 1);
+        alert_store_put(w.alerts, at(200), &spec, &fresh);
+        inhibitor_gc(w.in, at(200));
+        assert_true(muted(&w, old, 200));
+        assert_int_equal(muted(&w, fresh, 200), later_ns == 0);
+        end(&w);
+    }
 }
 
 static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named(void **state)
@@ -228,7 +246,7 @@ static void of_sources_that_last_equally_long_the_last_counts_and_the_first_rule
     assert_ptr_equal(inhibitor_rule(w.in, at(1), here), &rules[1]);
     assert_ptr_equal(inhibitor_rule(w.in, at(1), there), &rules[2]);
     assert_null(inhibitor_rule(w.in, at(1), second));
-    assert_int_equal(inhibitor_sources_count(w.in), 2 + 3 * 2);
+    assert_int_equal(sources_count(&w), 2 + 3 * 2);
     end(&w);
 }
 
@@ -247,10 +265,53 @@ static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void
     w.in = inhibitor_new(&w.rule, 1, w.alerts);
     assert_false(muted(&w, t, 10));
     inhibitor_put(w.in, taken);
-    assert_true(inhibitor_sources_count(old) == 1 && taken->refs == 1);
+    assert_true(left->refs == 1 && taken->refs == 1);
     assert_true(inhibitor_retire(old, 1));
     assert_false(inhibitor_retire(old, 1));
     assert_true(left->refs == 0 && muted(&w, t, 10));
+    end(&w);
+}
+
+static void alerts_that_no_rule_concerns_cost_no_memory_under_any_rules(void **state)
+{
+    (void)state;
+    struct world w;
+    struct alert_slot *v[500];
+    begin(&w, false);
+    for (size_t i = 0; i < ARRAY_LEN(v); i++) {
+        char name[16];
+        (void)snprintf(name, sizeof name, "a%zu", i);
+        v[i] = put(&w, name, "", "", "", 900, 0);
+    }
+    for (int reloads = 0; reloads < 3; reloads++) {
+        inhibitor_free(w.in);
+        w.in = inhibitor_new(&w.rule, 1, w.alerts);
+        assert_false(muted(&w, v[0], 1));
+        const uint64_t before = alloc_count();
+        for (size_t i = 0; i < ARRAY_LEN(v); i++)
+            assert_false(muted(&w, v[i], 1));
+        assert_int_equal(alloc_count(), before);
+    }
+    end(&w);
+    inhibitor_free(NULL);
+}
+
+static void a_source_of_several_rules_is_let_go_by_all_of_them(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, false);
+    inhibitor_free(w.in);
+    const struct inhibit_rule rules[] = { { STR("reverse"), { w.target, 1 }, { w.source, 1 }, NULL, 0 }, w.rule, w.rule };
+    w.in = inhibitor_new(rules, ARRAY_LEN(rules), w.alerts);
+    struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0);
+    const fingerprint fp = s->fp;
+    put(&w, "s", "1", "", "", 100, 1);
+    assert_int_equal(s->refs, 2);
+    alert_store_gc(w.alerts, at(100), &(uint32_t){ 0 }, 100);
+    inhibitor_gc(w.in, at(100));
+    assert_null(alert_store_get(w.alerts, fp));
+    assert_false(muted(&w, put(&w, "t", "", "1", "", 900, 0), 50));
     end(&w);
 }
 
@@ -268,6 +329,8 @@ int main(void)
         cmocka_unit_test(held_source_mutes_nothing_that_began_after_it_ran_out),
         cmocka_unit_test(of_sources_that_last_equally_long_the_last_counts_and_the_first_rule_that_mutes_is_named),
         cmocka_unit_test(old_rules_are_retired_in_slices_while_new_ones_take_alerts_over),
+        cmocka_unit_test(alerts_that_no_rule_concerns_cost_no_memory_under_any_rules),
+        cmocka_unit_test(a_source_of_several_rules_is_let_go_by_all_of_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
