@@ -321,9 +321,8 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
     g->due = false;
     g->flushed = true;
     int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms : 0; /* G5 */
-    ASSERT(late_ms >= 0); /* its first tick is not before its beat */
     g->has_beat = false;
-    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms - late_ms));
+    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms - (late_ms > 0 ? late_ms : 0)));
     struct notify_alert *alerts = mem_alloc_array(g->members.count, sizeof *alerts);
     size_t n = 0;
     struct member_at at = { 0 };

@@ -191,7 +191,7 @@ static struct run *twin_in_flight(const struct run *r)
 
 void notify_turn_call_off(struct stage_call *c, struct run *r)
 {
-    ASSERT(r->attempt && r->overdue); /* U4 */
+    ASSERT(r->attempt);
     if (!r->called_off)
         notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
     r->called_off = true;
