@@ -227,16 +227,25 @@ struct raw_histogram {
     size_t counts_count[2];
 };
 
-/* In a message of n bytes a field takes two at least, a delta one, a count eight. */
-static void raw_init(struct raw_histogram *h, struct arena *a, size_t n)
+/* Room for what read_raw() finds: a field is one element, or packs deltas of a byte at least or counts of eight. */
+static void raw_init(struct raw_histogram *h, struct arena *a, struct str message)
 {
+    struct pb_reader r;
+    struct pb_field f;
+    size_t fields[17] = { 0 }, bytes[17] = { 0 }; /* by field number */
+    for (pb_reader_init(&r, message); pb_next(&r, &f);)
+        if (f.number < ARRAY_LEN(fields)) {
+            fields[f.number]++;
+            bytes[f.number] += f.bytes.n;
+        }
     *h = (struct raw_histogram){ 0 };
-    h->buckets = arena_alloc_array(a, n / 2, sizeof *h->buckets);
-    h->exemplars = arena_alloc_array(a, n / 2, sizeof *h->exemplars);
+    h->buckets = arena_alloc_array(a, fields[3], sizeof *h->buckets);
+    h->exemplars = arena_alloc_array(a, fields[16] ? fields[16] : fields[3], sizeof *h->exemplars);
     for (int side = 0; side < 2; side++) {
-        h->spans[side] = arena_alloc_array(a, n / 2, sizeof *h->spans[side]);
-        h->deltas[side] = arena_alloc_array(a, n, sizeof *h->deltas[side]);
-        h->counts[side] = arena_alloc_array(a, n / 8, sizeof *h->counts[side]);
+        const size_t spans = side ? 9 : 12, deltas = spans + 1, counts = spans + 2;
+        h->spans[side] = arena_alloc_array(a, fields[spans], sizeof *h->spans[side]);
+        h->deltas[side] = arena_alloc_array(a, fields[deltas] + bytes[deltas], sizeof *h->deltas[side]);
+        h->counts[side] = arena_alloc_array(a, fields[counts] + bytes[counts] / 8, sizeof *h->counts[side]);
     }
 }
 
@@ -268,7 +277,7 @@ static void read_count(struct raw_histogram *h, int side, const struct pb_field 
         h->counts[side][h->counts_count[side]++] = pb_f64(f);
         return;
     }
-    *failed = f->type != PB_LEN; /* there is room for one count in eight bytes only */
+    *failed = f->type != PB_LEN;
     while (pb_packed_f64(&packed, &v, failed))
         h->counts[side][h->counts_count[side]++] = v;
 }
@@ -278,7 +287,7 @@ static bool read_raw(struct str message, struct arena *a, struct raw_histogram *
     struct pb_reader r;
     struct pb_field f;
     bool failed = false;
-    raw_init(h, a, message.n);
+    raw_init(h, a, message);
     pb_reader_init(&r, message);
     while (!failed && pb_next(&r, &f)) {
         switch (f.number) {
@@ -481,7 +490,7 @@ static bool read_metric(struct expfmt_proto *m, struct str message, struct err *
     arena_reset(&m->metric_memory);
     m->items_count = m->item_at = m->labels_count = 0;
     m->has_t = false;
-    m->labels = arena_alloc_array(&m->metric_memory, message.n / 2, sizeof *m->labels);
+    m->labels = arena_alloc_array(&m->metric_memory, pb_count(message, 1), sizeof *m->labels);
     pb_reader_init(&r, message);
     while (ok && pb_next(&r, &f)) {
         if (f.number == 1) {

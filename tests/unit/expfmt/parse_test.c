@@ -11,6 +11,7 @@
 #include "expfmt/parse.h"
 #include "expfmt/starts.h"
 #include "lib/alloc_count.h"
+#include "wire/pb.h"
 
 #include <stdio.h>
 
@@ -356,6 +357,34 @@ static void memory_does_not_grow_with_the_page(void **state)
                          allocations(cases[i].syntax, cases[i].head, cases[i].pair, 2000));
 }
 
+size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
+
+static void a_histogram_reserves_room_for_what_it_has_not_for_its_size(void **state)
+{
+    (void)state;
+    if (!__sanitizer_get_current_allocated_bytes)
+        skip();
+    struct buf page = { 0 };
+    struct err err;
+    enum expfmt_entry e = EXPFMT_COMMENT;
+    const size_t family = pb_begin_delimited(&page);
+    pb_write_str(&page, 1, STR("h"));
+    pb_write_u64(&page, 3, 4);
+    const size_t metric = pb_begin(&page, 4), histogram = pb_begin(&page, 7), unknown = pb_begin(&page, 20);
+    buf_fill(&page, 0, 1 << 20);
+    pb_end(&page, unknown);
+    pb_end(&page, histogram);
+    pb_end(&page, metric);
+    pb_end(&page, family);
+    struct expfmt_parser p = parser_of(EXPFMT_SYNTAX_PROTOBUF, buf_view(&page));
+    const size_t before = __sanitizer_get_current_allocated_bytes();
+    while (e != EXPFMT_SERIES)
+        assert_true(expfmt_next(&p, &e, &err) && e != EXPFMT_END);
+    assert_true(__sanitizer_get_current_allocated_bytes() < before + page.n);
+    parser_end(&p);
+    buf_deinit(&page);
+}
+
 static void a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels(void **state)
 {
     (void)state;
@@ -391,6 +420,7 @@ int main(void)
         cmocka_unit_test(only_a_known_series_with_a_plain_number_is_passed_over),
         cmocka_unit_test(labels_and_the_texts_of_errors_are_bounded),
         cmocka_unit_test(memory_does_not_grow_with_the_page),
+        cmocka_unit_test(a_histogram_reserves_room_for_what_it_has_not_for_its_size),
         cmocka_unit_test(a_line_that_only_has_the_mark_of_a_known_one_gives_no_labels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
