@@ -120,6 +120,15 @@ def shards_stay_together_through_a_backlog_of_hours():
     wait_for("all of it to arrive", lambda: receiver.everything() == sender.everything(), 30, every=0.2)
 
 
+def there_are_no_more_shards_than_a_restart_can_read():
+    entry = {"url": f"http://127.0.0.1:{free_port()}/api/v1/write", "queue_config": {"min_shards": 10001, "max_shards": 20000}}
+    data, config = scratch(), json.dumps({"remote_write": [entry]})
+    assert Store(TOCSIN, data, config).stop() == 0
+    sender = Store(TOCSIN, data, config)
+    assert "it begins anew" not in sender.output()
+    assert metric(sender.port, "prometheus_remote_storage_shards") == 10000
+
+
 def a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood():
     """Each kind of answer comes behind three requests that were taken, by when requests go on a line (post_io.c, PO3). The far end
     serves one connection at a time."""
@@ -190,4 +199,5 @@ def an_agent_scrapes_and_sends_and_answers_no_queries():
 if __name__ == "__main__":
     main([every_sample_arrives_through_outages_and_deaths_of_either_side, prometheus_sends_and_reads_through_outages_of_either_side,
           sending_goes_on_after_the_log_was_removed, what_waits_is_sent_after_its_entry_moved_or_was_named, shards_stay_together_through_a_backlog_of_hours,
-          a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood, an_agent_scrapes_and_sends_and_answers_no_queries])
+          there_are_no_more_shards_than_a_restart_can_read, a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood,
+          an_agent_scrapes_and_sends_and_answers_no_queries])

@@ -263,6 +263,12 @@ static void read_more(void *arg)
 
 /* ---- resharding ---- */
 
+/* No more than progress_read() takes. */
+static size_t shards_allowed(int64_t configured)
+{
+    return configured < PROGRESS_SHARDS_MAX ? (size_t)configured : PROGRESS_SHARDS_MAX;
+}
+
 void far_end_look(struct far_end *f)
 {
     const struct remote_queue_config *q = &f->config->queue;
@@ -274,7 +280,7 @@ void far_end_look(struct far_end *f)
     moving_rate_look(&f->busy);
     gauge_set(f->stats.gauges[FAR_BEHIND_BYTES], f->tail ? (double)tail_behind_bytes(f->tail) : 0);
     const struct sharding_view v = {
-        .shards = f->shards_count, .min = (size_t)q->min_shards, .max = (size_t)q->max_shards, .in = s->in.rate,
+        .shards = f->shards_count, .min = shards_allowed(q->min_shards), .max = shards_allowed(q->max_shards), .in = s->in.rate,
         .dropped = f->dropped.rate, .sent = f->sent.rate, .busy = f->busy.rate,
         .behind_s = newest > f->highest_sent_t && f->highest_sent_t ? (double)((newest - f->highest_sent_t) / 1000) : 0,
     };
@@ -324,7 +330,7 @@ static void limit_place(struct item_place *p, struct tail_place end)
 /* Where to begin: at the oldest thing that a shard had not sent. */
 static void begin(struct far_end *f, struct progress *before)
 {
-    size_t n = (size_t)f->config->queue.min_shards;
+    size_t n = shards_allowed(f->config->queue.min_shards);
     f->place = f->sender->o.log_end(f->sender->o.arg);
     for (size_t i = 0; !f->sender->applied && i < before->shards; i++) {
         limit_place(&before->v[i].done, f->place);
