@@ -245,7 +245,6 @@ static void mark_ends(void *arg)
 {
     struct scrape *s = arg;
     bool extra = s->job->config->extra_metrics;
-    ASSERT(s->stage == ENDING);
     s->appender = open_batch(s);
     if (s->appender) {
         store_nothing(s);

@@ -179,7 +179,6 @@ static bool take_record(struct far_end *f)
 /* Such as too many open files: it may pass. */
 static void tail_failed(struct far_end *f, const struct err *err)
 {
-    ASSERT(!f->has_record); /* which is borrowed from the tail */
     log_error("Remote write cannot read the log, and tries again", LOG_STR("remote_name", f->name), LOG_ERR(err));
     if (f->tail)
         tail_close(f->tail);

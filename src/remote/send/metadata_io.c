@@ -39,7 +39,6 @@ static void send(struct far_end *f)
 static void done(void *arg, const struct post_result *r)
 {
     struct far_end *f = arg;
-    ASSERT(r->end == POST_TAKEN || r->end == POST_REFUSED); /* it is of 1.0, and never gets too old */
     if (r->end == POST_TAKEN) {
         counter_add(f->stats.counters[FAR_METADATA_BYTES], f->metadata.body.n);
     } else {

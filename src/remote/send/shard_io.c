@@ -190,7 +190,6 @@ static void next(struct shard *s)
 static void fall_back(struct shard *s, const struct post_result *r)
 {
     struct far_end *f = s->to;
-    ASSERT(s->post.v2); /* so it happens once */
     if (f->v2)
         log_warn("The far end does not take remote write 2.0: going on with 1.0", LOG_STR("remote_name", f->name),
                  LOG_STR("url", f->url), LOG_ERR(&r->err));

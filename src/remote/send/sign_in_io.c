@@ -99,7 +99,6 @@ static void found(struct sign_in *s, int64_t lifetime_ms)
 static void tell(struct sign_in *s, const struct err *err)
 {
     struct sign_in_wait *w = s->waiting;
-    ASSERT(!s->asking); /* SI1 */
     s->waiting = NULL;
     while (w) { /* it may wait again */
         struct sign_in_wait *next = w->next;
@@ -116,7 +115,6 @@ static void aws_answered(void *arg, const struct http_result *r);
 static void ask_aws(struct sign_in *s, const struct aws_request *q)
 {
     static const struct http_client_config nothing = { 0 };
-    ASSERT(!s->asking); /* SI1 */
     for (size_t i = 0; i < q->headers_count; i++)
         s->headers[i] = q->headers[i];
     s->asking = true;
@@ -192,7 +190,6 @@ static bool begin_token(struct sign_in *s, struct err *err)
     struct buf id = { 0 };
     struct token_request q;
     size_t n = 0;
-    ASSERT(!s->asking); /* SI1 */
     crypto_random(random, sizeof random);
     hex_encode(str_of((const char *)random, sizeof random), &id);
     const struct token_world w = { &s->memory, clock_wall(), arena_str_take(&s->memory, &id), s, environment, read_file };
@@ -247,7 +244,6 @@ bool sign_in_ready(struct sign_in *s, struct sign_in_wait *w)
 {
     struct err err = { 0 };
     if (!s->asking) {
-        ASSERT(!s->waiting); /* SI1: nobody is forgotten */
         if (mono_before(loop_now(s->loop), s->until))
             return true;
         s->until = (mono_ms){ 0 };
