@@ -160,6 +160,17 @@ def shards_share_the_series():
     assert sorted(s["metric"]["n"] for shard in shards for s in shard["data"]["result"]) == ["0", "1", "2"]
 
 
+def only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error():
+    store = gateway()
+    querier = role("query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1")
+    for port, series, warned in (store.grpc, 6, False), (1, 0, True), (2, 0, False):
+        answer = ask(querier, "m", START, **{"storeMatch[]": f'{{__address__="127.0.0.1:{port}"}}'})
+        assert (len(answer["data"]["result"]), "warnings" in answer) == (series, warned), answer
+    for q, path, why in (querier, "labels?", b"receive from 127.0.0.1:1"), (role("query"), "query?query=m&", b"no StoreAPIs"):
+        status, _, body = call(q.port, "GET", f"/api/v1/{path}partial_response=false")
+        assert status >= 400 and why in body, (status, body)
+
+
 def a_time_that_counts_from_now_moves_on():
     store = gateway(f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s")
     wait_for("the later blocks", lambda: samples(store.port)["thanos_bucket_store_blocks_loaded"] == 4)
@@ -317,4 +328,4 @@ if __name__ == "__main__":
           a_request_beyond_the_limits_fails, stores_are_named_in_files, by_interval_a_pair_has_no_gap_and_its_resets,
           exemplars_of_a_pair_are_one_list, reflection_answers_each_question_of_a_call, shards_share_the_series, a_time_that_counts_from_now_moves_on,
           over_tls_a_store_answers_those_it_trusts, a_series_that_ended_is_gone_from_a_pair, the_external_prefix_is_that_of_the_routes,
-          a_request_may_come_in_snappy, a_dot_matches_a_line_break])
+          a_request_may_come_in_snappy, a_dot_matches_a_line_break, only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error])

@@ -14,3 +14,20 @@ def field(number, value):
         return varint(number << 3) + varint(value & (1 << 64) - 1)
     value = value.encode() if isinstance(value, str) else value
     return varint(number << 3 | 2) + varint(len(value)) + value
+
+
+def unsnappy(packed):
+    """What a block of snappy holds."""
+    out, at = bytearray(), next(i for i, byte in enumerate(packed) if byte < 0x80) + 1
+    while at < len(packed):
+        kind, n = packed[at] & 3, packed[at] >> 2
+        width = (max(n - 59, 0), 1, 2, 4)[kind]
+        number, at = int.from_bytes(packed[at + 1:at + 1 + width], "little"), at + 1 + width
+        if kind == 0:
+            n = (number if width else n) + 1
+            out, at = out + packed[at:at + n], at + n
+            continue
+        back, n = (n >> 3 << 8 | number, (n & 7) + 4) if kind == 1 else (number, n + 1)
+        for _ in range(n):
+            out.append(out[-back])
+    return bytes(out)

@@ -1,0 +1,215 @@
+"""tocsin as the client of far ends that are played here: how it signs in, which version it speaks, its metadata, and remote read."""
+import hashlib
+import hmac
+import queue
+import re
+
+from local_servers import Gate, write as write_file
+from protobuf_lib import field, unsnappy
+from tsdb_lib import *
+
+NOW = int(time.time() * 1000)
+UUID = "00000000-0000-0000-0000-000000000000"
+TAKEN = 204, {}, b""
+TOKEN = 200, {"Content-Type": "application/json"}, b'{"access_token": "t", "expires_in": 3600}'
+KEYS = 200, {}, b"<AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
+ROLE = {"region": "r", "access_key": "OWN", "secret_key": "sesame", "role_arn": "arn:aws:iam::1:role/r"}
+
+
+class Played(Gate):
+    """A request waits until the test gives its answer."""
+
+    def __init__(self):
+        self.waiting = queue.Queue()
+        super().__init__(answer=self.hold)
+
+    def hold(self, request):
+        request.answer = queue.Queue()
+        self.waiting.put(request)
+        return request.answer.get()
+
+    def next(self, answer=None):
+        wait_for("a request", self.waiting.qsize, every=0.005)
+        request = self.waiting.get()
+        if answer:
+            request.answer.put(answer)
+        return request
+
+
+def start(config, *flags, **env):
+    return Store(TOCSIN, scratch(), json.dumps(config), extra=["--web.enable-lifecycle", "--storage.remote.flush-deadline=10ms", *flags],
+                 prefix=["env", *(f"{name}={value}" for name, value in env.items())])
+
+
+def writing(far, **more):
+    return {"remote_write": [{"url": far.url(path="/push?a=b"), "queue_config": {"batch_send_deadline": "10ms", "min_backoff": "1ms"}, **more}]}
+
+
+def put(store, name, t=NOW):
+    write(store.port, [({"__name__": name}, [(t, 1)])])
+
+
+def reload(store, config):
+    write_file(store.config, json.dumps(config))
+    assert call(store.port, "POST", "/-/reload")[0] == 200
+
+
+def ends_well(store):
+    assert store.stop() == 0 and "sesame" not in store.output(), store.output()[-3000:]
+
+
+def form(request):
+    return dict(urllib.parse.parse_qsl(request.body.decode()))
+
+
+# ---- signing in ----
+
+def signer(request):
+    """(key, region, service) of a request whose signature is right."""
+    key, scope, names, signature = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=(\w+)/(\S+), SignedHeaders=(\S+), Signature=(\w+)",
+                                                request.headers["authorization"]).groups()
+    url, secret = urllib.parse.urlsplit(request.path), b"AWS4sesame"
+    lines = ["POST", url.path, url.query, *(f"{n}:{request.headers[n]}" for n in names.split(";")), "", names, hashlib.sha256(request.body).hexdigest()]
+    text = "\n".join(["AWS4-HMAC-SHA256", request.headers["x-amz-date"], scope, hashlib.sha256("\n".join(lines).encode()).hexdigest()])
+    for part in [*scope.split("/"), text]:
+        secret = hmac.digest(secret, part.encode(), "sha256")
+    assert secret.hex() == signature, request.headers
+    return key, *scope.split("/")[1:3]
+
+
+def a_role_is_assumed_once_and_signs_every_request():
+    far, sts = Played(), Played()
+    sender = start(writing(far, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}), AWS_ENDPOINT_URL_STS=sts.url())
+    put(sender, "m")
+    sts.next((403, {}, b"<Message>Not you.</Message>"))
+    asked = sts.next(KEYS)
+    assert signer(asked) == ("OWN", "r", "sts") and form(asked)["RoleArn"] == ROLE["role_arn"]
+    for answer in (503, {}, b""), (503, {}, b""), TAKEN:  # by the client, and on a line
+        request = far.next(answer)
+        assert signer(request) == ("ROLE", "r", "aps") and request.headers["x-amz-security-token"] == "session"
+    ends_well(sender)
+    assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
+
+
+def entra(far, secret="sesame", **more):
+    return writing(far, azuread={"oauth": {"client_id": UUID, "client_secret": secret, "tenant_id": "tenant"}}, **more)
+
+
+def shards_wait_for_one_token_through_a_reload_and_until_the_end():
+    far, login = Played(), Played()
+    shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
+    sender = start(entra(far, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
+    write(sender.port, [({"__name__": f"m{i}"}, [(NOW, 1)]) for i in range(20)])
+    assert login.next().path == "/tenant/oauth2/v2.0/token"
+    reload(sender, entra(far, queue_config=shards))
+    assert form(login.next((*TOKEN[:2], TOKEN[2].replace(b"3600", b"5"))))["client_secret"] == "sesame"  # too short to be kept
+    assert [far.next(TAKEN).headers["authorization"] for _ in range(2)] == ["Bearer t"] * 2 and len(login.passed) == 2
+    put(sender, "late")
+    login.next()
+    ends_well(sender)
+
+
+def a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
+    far, login = Played(), Played()
+    account = {"type": "authorized_user", "client_id": "c", "client_secret": "sesame", "refresh_token": "r", "token_uri": login.url()}
+    sender = start(writing(far, google_iam={"credentials_file": write_file(scratch() + "/account", json.dumps(account))}))
+    put(sender, "m")
+    login.next((400, TOKEN[1], b'{"error": "invalid_grant"}'))
+    asked = login.next(TOKEN)
+    assert form(asked)["refresh_token"] == "r" and asked.headers["content-type"] == "application/x-www-form-urlencoded"
+    assert [far.next(answer).headers["authorization"] for answer in ((503, {}, b""), TAKEN)] == ["Bearer t"] * 2
+    ends_well(sender)
+    assert "invalid_grant" in sender.output()
+
+
+# ---- versions and metadata ----
+
+def a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
+    def version(request):
+        return request.headers["x-prometheus-remote-write-version"], request.headers["content-type"]
+
+    for ignorant in (415, {}, b""), TAKEN:
+        far = Played()
+        sender = start(writing(far, protobuf_message="io.prometheus.write.v2.Request"))
+        for name, answer in [(f"m{n}", (204, {"X-Prometheus-Remote-Write-Samples-Written": n}, b"")) for n in (1, 0)] + [("same", ignorant)]:
+            put(sender, name)
+            assert version(far.next(answer)) == ("2.0.0", "application/x-protobuf;proto=io.prometheus.write.v2.Request")
+        for name in "same", "next":
+            request = far.next(TAKEN)
+            assert version(request) == ("0.1.0", "application/x-protobuf") and field(1, "__name__") + field(2, name) in unsnappy(request.body)
+            put(sender, "next")
+        assert metric(sender.port, "prometheus_remote_storage_samples_failed_total") == 1  # m0
+        ends_well(sender)
+        assert sender.output().count("going on with 1.0") == 1
+
+
+def metadata_go_in_parts_and_are_repeated_like_samples():
+    page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
+    far, target = Played(), Gate(answer=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page))
+    config = {"scrape_configs": [{"job_name": "j", "scrape_interval": "100ms", "static_configs": [{"targets": [f"127.0.0.1:{target.port}"]}]}],
+              **writing(far, write_relabel_configs=[{"action": "drop"}], metadata_config={"send_interval": "50ms", "max_samples_per_send": 1})}
+    sender = start(config)
+    held = far.next()
+    reload(sender, config)
+    held.answer.put((503, {}, b""))
+    again, other = far.next((400, {}, b"Never.")), far.next(TAKEN)
+    assert again.body == held.body and again.headers["retry-attempt"] == "1"
+    told = {unsnappy(r.body) for r in (again, other)}
+    assert told == {field(3, field(1, kind) + field(2, n) + field(4, f"Of {n}.") + field(5, "")) for kind, n in ((1, "a"), (2, "b"))}, told
+    far.next()  # the next round, which the end cuts short
+    counted = [metric(sender.port, f"prometheus_remote_storage_metadata_{name}total") for name in ("", "retried_", "failed_", "bytes_")]
+    assert counted == [3, 1, 1, len(other.body)], counted
+    ends_well(sender)
+    assert "Never." in sender.output()
+
+
+# ---- remote read ----
+
+def query(store, text, t=NOW):
+    """({name: value}, warnings)"""
+    answer = get_json(store.port, "/api/v1/query?" + urllib.parse.urlencode({"query": text, "time": t / 1000}))
+    return {s["metric"]["__name__"]: s["value"][1] for s in answer["data"]["result"]}, answer.get("warnings", [])
+
+
+def a_remote_is_asked_for_what_is_older_than_the_store():
+    old, far = NOW - 5 * 3600000, start({})
+    put(far, "theirs", old)
+    put(far, "theirs")
+    entry = {"url": f"http://127.0.0.1:{far.port}/api/v1/read"}
+    reader = start({"remote_read": [entry]})
+    put(reader, "ours", old)
+    both = '{__name__=~"ours|theirs"}'
+    assert query(reader, both, old) == ({"ours": "1", "theirs": "1"}, [])
+    assert query(reader, both) == ({}, [])
+    reload(reader, {"remote_read": [{**entry, "read_recent": True}]})
+    assert query(reader, both) == ({"theirs": "1"}, [])
+    assert reader.get("/api/v1/label/__name__/values") == ["ours"] and reader.get("/api/v1/labels") == ["__name__"]
+    ends_well(reader)
+
+
+def a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
+    far, got = Played(), queue.Queue()
+    config = {"remote_read": [{"url": far.url(), "headers": {"X-Scope-OrgID": "t"}}]}
+    reader = start(config)
+    samples = field(1, unsnappy(write_request([({"__name__": "m"}, [(NOW, 7)])])))  # a QueryResult is written as a WriteRequest is
+    packed = bytes([len(samples), len(samples) - 1 << 2]) + samples
+    proto = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
+    for answer, found, warning in (((200, proto, packed), {"m": "7"}, ""), ((200, proto, packed[:-1]), {}, "remote_read: snappy"),
+                                   ((200, {"Content-Type": "text/html"}, b""), {}, "unsupported content type: text/html"),
+                                   ((500, {}, b"Away.\n"), {}, "500 Internal Server Error: Away.")):
+        reload(reader, config)
+        threading.Thread(target=lambda: got.put(query(reader, "m")), daemon=True).start()
+        held = far.next()
+        assert [held.headers[h] for h in ("x-scope-orgid", "content-encoding", "x-prometheus-remote-read-version")] == ["t", "snappy", "0.1.0"]
+        reload(reader, {})
+        held.answer.put(answer)
+        series, warnings = got.get(timeout=20)
+        assert series == found and len(warnings) == bool(warning) and warning in "".join(warnings), (series, warnings)
+    ends_well(reader)
+
+
+if __name__ == "__main__":
+    main([a_role_is_assumed_once_and_signs_every_request,
+          shards_wait_for_one_token_through_a_reload_and_until_the_end, a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept,
+          a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0, metadata_go_in_parts_and_are_repeated_like_samples,
+          a_remote_is_asked_for_what_is_older_than_the_store, a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning])
