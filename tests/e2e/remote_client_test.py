@@ -91,6 +91,30 @@ def a_role_is_assumed_once_and_signs_every_request():
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
 
+def a_signed_request_outlives_a_reload():
+    far = Played()
+    config = writing(far, sigv4={"region": "r"})
+    sender = start(config, AWS_ACCESS_KEY_ID="", HOME=scratch(), AWS_CONTAINER_CREDENTIALS_FULL_URI=far.url())
+    put(sender, "m")
+    far.next((200, {}, b'{"AccessKeyId": "BOX", "SecretAccessKey": "sesame", "Token": "session"}'))
+    held = far.next()
+    reload(sender, config)
+    held.answer.put((307, {"Location": "/other"}, b""))  # its headers are read again
+    assert far.next(TAKEN).headers["x-amz-security-token"] == "session"
+    ends_well(sender)
+
+
+def what_keeps_from_signing_in_is_said():
+    far, lost = Played(), scratch() + "/lost"
+    ways = {"region not configured": {"sigv4": {}}, "connection refused": {"sigv4": ROLE}, lost: {"google_iam": {"credentials_file": lost}}}
+    sender = start({"remote_write": [writing(far, **way)["remote_write"][0] for way in ways.values()]},
+                   AWS_REGION="", AWS_DEFAULT_REGION="", AWS_ENDPOINT_URL_STS="http://127.0.0.1:1")
+    put(sender, "m")
+    wait_for("three complaints", lambda: sender.output().count("Failed to send batch") == 3)
+    ends_well(sender)
+    assert all(why in sender.output() for why in ways) and not far.passed, sender.output()
+
+
 def entra(far, secret="sesame", **more):
     return writing(far, azuread={"oauth": {"client_id": UUID, "client_secret": secret, "tenant_id": "tenant"}}, **more)
 
@@ -120,6 +144,16 @@ def a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
     assert [far.next(answer).headers["authorization"] for answer in ((503, {}, b""), TAKEN)] == ["Bearer t"] * 2
     ends_well(sender)
     assert "invalid_grant" in sender.output()
+
+
+def a_login_service_gets_nothing_that_is_meant_for_the_far_end():
+    """Headers stand for all of http_config: with the far end's CA or server_name no login would succeed."""
+    far, login = Played(), Played()
+    own = {"http_headers": {"X-Key": {"secrets": ["sesame"]}}}
+    for config, answer in (entra(far, **own), TOKEN), (writing(far, sigv4=ROLE, **own), KEYS):
+        sender = start(config, AZURE_AUTHORITY_HOST="http://login.test", AWS_ENDPOINT_URL_STS="http://login.test", HTTP_PROXY=login.url(), NO_PROXY="")
+        put(sender, "m")
+        assert "x-key" not in login.next(answer).headers and far.next(TAKEN).headers["x-key"] == "sesame"
 
 
 # ---- versions and metadata ----
@@ -209,7 +243,8 @@ def a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
 
 
 if __name__ == "__main__":
-    main([a_role_is_assumed_once_and_signs_every_request,
+    main([a_role_is_assumed_once_and_signs_every_request, a_signed_request_outlives_a_reload, what_keeps_from_signing_in_is_said,
           shards_wait_for_one_token_through_a_reload_and_until_the_end, a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept,
+          a_login_service_gets_nothing_that_is_meant_for_the_far_end,
           a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0, metadata_go_in_parts_and_are_repeated_like_samples,
           a_remote_is_asked_for_what_is_older_than_the_store, a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning])

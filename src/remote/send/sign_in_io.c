@@ -15,6 +15,9 @@
 #define TIMEOUT_MS     30000
 #define AWS_FRESH_MS   60000 /* files may change; what was asked for is remembered by http/aws.c */
 
+/* A login service is not the far end: that one's CA, server name, certificate, headers and proxy are not for it. */
+static const struct http_client_config to_login = { .proxy.proxy_from_environment = true }, to_machine = { 0 };
+
 struct kept { /* what AWS's credentials remember */
     struct kept *next;
     struct buf key, value;
@@ -114,12 +117,11 @@ static void aws_answered(void *arg, const struct http_result *r);
 
 static void ask_aws(struct sign_in *s, const struct aws_request *q)
 {
-    static const struct http_client_config nothing = { 0 };
     for (size_t i = 0; i < q->headers_count; i++)
         s->headers[i] = q->headers[i];
     s->asking = true;
     s->call = (struct http_call){ .method = q->method, .url = q->url, .body = q->body, .headers = s->headers,
-                                  .headers_count = q->headers_count, .config = q->http ? q->http : &nothing,
+                                  .headers_count = q->headers_count, .config = q->http ? q->http : &to_machine,
                                   .timeout_ms = q->timeout_ms ? q->timeout_ms : TIMEOUT_MS, .done = aws_answered, .arg = s };
     http_client_send(s->client, &s->call);
 }
@@ -141,8 +143,7 @@ static void aws_answered(void *arg, const struct http_result *r)
     if (step == AWS_DONE)
         found(s, AWS_FRESH_MS);
     else if (step == AWS_REFUSED)
-        err_set(&err, ERR_INVALID, "could not get SigV4 credentials: STS answered %d: %.*s", r->status,
-                STR_ARG(aws_element(answer.body, "Message")));
+        err_wrap(&err, "could not get SigV4 credentials from STS");
     tell(s, step == AWS_DONE ? NULL : &err);
 }
 
@@ -151,7 +152,7 @@ static bool begin_aws(struct sign_in *s, struct err *err)
 {
     struct aws_world w = aws_world(s);
     struct aws_request q;
-    s->aws = (struct aws_credentials){ .config = s->config->sigv4, .http = &s->config->http };
+    s->aws = (struct aws_credentials){ .config = s->config->sigv4, .http = &to_login };
     s->aws.region = aws_region(&w, s->config->sigv4->region);
     if (s->aws.region.n == 0) {
         err_set(err, ERR_INVALID, "region not configured in sigv4 or in default credentials chain");
@@ -185,7 +186,6 @@ static void token_answered(void *arg, const struct http_result *r)
 
 static bool begin_token(struct sign_in *s, struct err *err)
 {
-    static const struct http_client_config nothing = { 0 };
     uint8_t random[16];
     struct buf id = { 0 };
     struct token_request q;
@@ -203,7 +203,7 @@ static bool begin_token(struct sign_in *s, struct err *err)
         s->headers[n++] = q.more;
     s->asking = true;
     s->call = (struct http_call){ .method = q.form.n ? STR("POST") : STR("GET"), .url = q.url, .body = q.form, .headers = s->headers,
-                                  .headers_count = n, .config = q.machine ? &nothing : &s->config->http, .timeout_ms = TIMEOUT_MS,
+                                  .headers_count = n, .config = q.machine ? &to_machine : &to_login, .timeout_ms = TIMEOUT_MS,
                                   .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX, .done = token_answered, .arg = s };
     http_client_send(s->client, &s->call);
     return false;
@@ -286,5 +286,7 @@ size_t sign_in_headers(struct sign_in *s, struct arena *a, struct str url, struc
     const struct sigv4_request q = { .method = STR("POST"), .url = &u, .headers = headers, .headers_count = headers_count,
                                      .body = body, .region = s->aws.region, .service = service.n ? service : STR("aps"),
                                      .now = clock_wall() };
-    return sigv4_sign(a, &q, &s->aws.value, out);
+    struct sigv4_credentials keys = s->aws.value;
+    keys.session_token = arena_str(a, keys.session_token); /* SI2: it becomes a header */
+    return sigv4_sign(a, &q, &keys, out);
 }
