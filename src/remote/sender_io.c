@@ -126,9 +126,11 @@ bool remote_sender_check(const struct remote_write_config *v, size_t n, struct e
         write_hash(&hashes[i], &v[i]);
         ok = tls_check_client_config(&v[i].http, fs_posix(), err) || err_wrap(err, "remote_write[%zu]", i);
         for (size_t k = 0; ok && k < i; k++)
-            if (str_eq(buf_view(&hashes[k]), buf_view(&hashes[i])))
-                ok = err_set(err, ERR_INVALID, "duplicate remote write configs are not allowed, found duplicate for URL: %.*s",
-                             STR_ARG(v[i].url));
+            if (str_eq(buf_view(&hashes[k]), buf_view(&hashes[i]))) {
+                struct str url = far_end_shown_url(v[i].url);
+                ok = err_set(err, ERR_INVALID, "duplicate remote write configs are not allowed, found duplicate for URL: %.*s", STR_ARG(url));
+                mem_free((void *)(uintptr_t)url.p);
+            }
     }
     for (size_t i = 0; i < n; i++)
         buf_deinit(&hashes[i]);

@@ -156,6 +156,12 @@ def a_login_service_gets_nothing_that_is_meant_for_the_far_end():
         assert "x-key" not in login.next(answer).headers and far.next(TAKEN).headers["x-key"] == "sesame"
 
 
+def a_password_is_not_in_the_complaint_about_equal_entries():
+    path = write_file(scratch() + "/config.yml", json.dumps({"remote_write": [{"url": "http://me:sesame@h/"}] * 2}))
+    code, out, err = run([TOCSIN, f"--config.file={path}", f"--storage.tsdb.path={scratch()}", "--web.listen-address=127.0.0.1:0"])
+    assert code != 0 and "found duplicate for URL: http://me:xxxxx@h/" in err and "sesame" not in out + err, err
+
+
 # ---- versions and metadata ----
 
 def a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
@@ -245,6 +251,6 @@ def a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
 if __name__ == "__main__":
     main([a_role_is_assumed_once_and_signs_every_request, a_signed_request_outlives_a_reload, what_keeps_from_signing_in_is_said,
           shards_wait_for_one_token_through_a_reload_and_until_the_end, a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept,
-          a_login_service_gets_nothing_that_is_meant_for_the_far_end,
+          a_login_service_gets_nothing_that_is_meant_for_the_far_end, a_password_is_not_in_the_complaint_about_equal_entries,
           a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0, metadata_go_in_parts_and_are_repeated_like_samples,
           a_remote_is_asked_for_what_is_older_than_the_store, a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning])

@@ -103,6 +103,7 @@ void far_end_pump(struct far_end *f); /* there may be something to read */
 void far_end_look(struct far_end *f); /* every SHARDING_LOOK_MS */
 void far_end_flush(struct far_end *f);
 bool far_end_is_through(const struct far_end *f);
+struct str far_end_shown_url(struct str url); /* without its password; the caller's */
 
 /* ---- shard_io.c ---- */
 

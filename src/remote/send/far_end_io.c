@@ -304,7 +304,7 @@ static struct str keep(struct str s)
     return str_of(mem_dup(s.p, s.n), s.n);
 }
 
-static struct str redacted(struct str url)
+struct str far_end_shown_url(struct str url)
 {
     struct arena a;
     struct http_url u;
@@ -383,7 +383,7 @@ struct far_end *far_end_new(struct remote_sender *s, const struct remote_write_c
     f->sender = s;
     f->name = keep(name);
     f->hash = keep(hash);
-    f->url = redacted(c->url);
+    f->url = far_end_shown_url(c->url);
     f->v2 = str_eq(c->protobuf_message, STR(REMOTE_WRITE_V2));
     f->more = (struct loop_timer){ .fire = read_more, .arg = f };
     far_stats_find(&f->stats, &s->stats, f->name, f->url);
