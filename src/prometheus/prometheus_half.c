@@ -267,7 +267,8 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
     p->api.local = tsdb_storage(p->db);
     struct store_source bucket;
     const bool has_bucket = shipping_source(p->shipping, &bucket);
-    p->reader = remote_reading_start(p->process, has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload) : p->api.local);
+    p->reader = remote_reading_start(p->process, has_bucket ? bucket_reading_storage(&p->arena, p->db, &bucket, p->process->reload) : p->api.local,
+                                     &p->stopping);
     p->api.storage = remote_reader_storage(p->reader);
     p->api.read_samples_max = o->remote_read_sample_limit > 0 ? (uint64_t)o->remote_read_sample_limit : 0;
     p->api.read_frame_bytes = o->remote_read_max_bytes_in_frame > 0 ? (size_t)o->remote_read_max_bytes_in_frame : 0;
@@ -486,6 +487,7 @@ void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)
 {
     if (!p)
         return;
+    atomic_store(&p->stopping, true);
     api_rules_stop(p->api_rules);
     rules_thread_stop(p->rules);
     alert_delivery_stop(p->delivery, drain_ms);
@@ -499,7 +501,6 @@ void prometheus_half_stop(struct prometheus_half *p)
     if (!p)
         return;
     prometheus_half_quiesce(p, 0);
-    atomic_store(&p->stopping, true);
     store_server_stop(p->store_api.server);
     shipping_stop(p->shipping);
     loop_stop(p->loop);

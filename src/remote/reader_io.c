@@ -45,7 +45,7 @@ static size_t open_remotes(struct remote_reader *r, struct arena *a, int64_t min
         if (!remote_end(r, &r->v[i], mint, &end))
             continue;
         const struct remote_querier_options q = { .http = r->http, .config = &r->v[i], .external = r->external, .closed = r->o.release,
-                                                  .owner = r->owner };
+                                                  .owner = r->owner, .stop = r->o.stop };
         r->o.retain(r->owner);
         out[n++] = (struct merge_source){ .querier = remote_querier(a, &q, mint, end), .optional = true };
     }

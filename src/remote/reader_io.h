@@ -14,6 +14,7 @@ struct remote_reader_options {
     struct storage *local;
     int64_t margin_ms; /* so long after its oldest sample the store here may lack series that others have */
     struct str user_agent;
+    const _Atomic bool *stop; /* once it is true, queries that wait for a remote fail */
     void (*retain)(void *owner);
     void (*release)(void *owner);
 };

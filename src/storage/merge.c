@@ -397,12 +397,12 @@ static struct merged_querier *merged_of(struct querier *q)
     return container_of(q, struct merged_querier, base);
 }
 
-/* An error of source s: a warning if it is optional. True if the answer goes on without it. */
+/* An error of source s: a warning if it is optional and was not cut short by us. True if the answer goes on without it. */
 static bool tolerate(struct merged_querier *m, struct merged_source *s, const struct err *own, struct err *err)
 {
     if (s->optional && s->warning.n == 0)
         s->warning = arena_str(m->base.arena, err_text(own));
-    return s->optional || err_copy(err, own);
+    return (s->optional && own->code != ERR_CANCELLED) || err_copy(err, own);
 }
 
 static bool merged_select(struct querier *q, const struct matchers *ms, const struct select_hints *hints,

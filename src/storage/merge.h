@@ -2,7 +2,7 @@
  * and values one sorted list. Which of two samples with the same time wins is the first source's, in the order given.
  *
  * The merged querier owns its sources and closes them. A source whose `optional` flag is set may fail: its error becomes
- * a warning (querier_warnings) and the answer is without it, as remote read and peers are used. */
+ * a warning (querier_warnings) and the answer is without it, as remote read and peers are used. Not so ERR_CANCELLED. */
 #ifndef TOCSIN_STORAGE_MERGE_H
 #define TOCSIN_STORAGE_MERGE_H
 

@@ -248,9 +248,19 @@ def a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
     ends_well(reader)
 
 
+def a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it():
+    far, rule = Played(), {"record": "missed", "expr": "absent(m)"}
+    rules = write_file(scratch() + "/rules.yml", json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}))
+    reader = start({"rule_files": [rules], "remote_read": [{"url": far.url(), "remote_timeout": "1h"}]})
+    far.next()
+    ends_well(reader)
+    assert Store(TOCSIN, reader.data).everything("missed") == {}
+
+
 if __name__ == "__main__":
     main([a_role_is_assumed_once_and_signs_every_request, a_signed_request_outlives_a_reload, what_keeps_from_signing_in_is_said,
           shards_wait_for_one_token_through_a_reload_and_until_the_end, a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept,
           a_login_service_gets_nothing_that_is_meant_for_the_far_end, a_password_is_not_in_the_complaint_about_equal_entries,
           a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0, metadata_go_in_parts_and_are_repeated_like_samples,
-          a_remote_is_asked_for_what_is_older_than_the_store, a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning])
+          a_remote_is_asked_for_what_is_older_than_the_store, a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning,
+          a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it])

@@ -241,6 +241,25 @@ static void needed_source_that_fails_fails_the_select(void **state)
     assert_int_equal(err.code, ERR_UNAVAILABLE);
 }
 
+static bool cancel_select(struct querier *q, const struct matchers *ms, const struct select_hints *h, struct series_set **set,
+                          struct err *err)
+{
+    (void)q, (void)ms, (void)h, (void)set;
+    return err_set(err, ERR_CANCELLED, "the process ends");
+}
+
+static void optional_source_that_is_cancelled_fails_the_select(void **state)
+{
+    static const struct querier_ops cancelled = { .select = cancel_select, .close = nothing };
+    struct fixture *f = *state;
+    struct err err = { 0 };
+    struct series_set *set;
+    struct querier cut = { .ops = &cancelled, .arena = &f->arena };
+    struct querier *q = merge_querier(&f->arena, &(struct merge_source){ .querier = &cut, .optional = true }, 1, 0, 10);
+    assert_false(querier_select(q, &(struct matchers){ 0 }, NULL, &set, &err));
+    assert_int_equal(err.code, ERR_CANCELLED);
+}
+
 /* ---- the store in memory and the iterator ---- */
 
 static void memory_store_refuses_as_the_tsdb_does(void **state)
@@ -662,6 +681,7 @@ int main(void)
         T(runs_join_in_order_of_time),
         T(optional_source_that_fails_becomes_a_warning),
         T(needed_source_that_fails_fails_the_select),
+        T(optional_source_that_is_cancelled_fails_the_select),
         T(memory_store_refuses_as_the_tsdb_does),
         T(any_sources_give_together_what_the_model_says),
         T(sets_and_series_are_merged_without_a_querier),
