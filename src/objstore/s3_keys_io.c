@@ -97,6 +97,7 @@ static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
     struct aws_credentials c = { .config = &k->sigv4, .http = k->http };
     struct aws_request q;
     c.region = aws_region(&w, k->config->region);
+    c.region = c.region.n ? c.region : STR("us-east-1"); /* a bucket needs none, the name of STS does */
     enum aws_step step = aws_credentials_start(&c, &w, &q, err);
     while (step == AWS_ASK) {
         struct aws_answer answer;
@@ -104,7 +105,7 @@ static bool find(struct s3_keys *k, const _Atomic bool *stop, struct err *err)
             return err_set(err, ERR_CANCELLED, "stopped");
         step = aws_credentials_answer(&c, &w, &answer, &q, err);
         if (step == AWS_REFUSED)
-            return err_set(err, ERR_IO, "could not get credentials: %.*s", STR_ARG(aws_element(answer.body, "Message")));
+            return err_wrap(err, "could not get credentials");
     }
     k->found = c.value;
     return step == AWS_DONE;

@@ -14,6 +14,7 @@ from email.utils import formatdate
 
 from compact_test import START, dump, metas, samples_of
 from harness import TOCSIN, free_port, main, run, scratch, wait_for
+from local_servers import Gate, write
 from s3_server import S3
 from shipping_test import make_data, server
 
@@ -121,9 +122,9 @@ def azure_flag(address, credential, **more):
     return flag("AZURE", storage_account="account", container="b", storage_connection_string=f"BlobEndpoint=http://{address}/;{credential}", **more)
 
 
-def compact(bucket_flag):
+def compact(bucket_flag, **env):
     code, out, err = run([TOCSIN, "compact", "--http-address=127.0.0.1:0", f"--data-dir={scratch()}", bucket_flag, "--consistency-delay=0s",
-                          "--delete-delay=0s"], timeout=120)
+                          "--delete-delay=0s"], timeout=120, env=env)
     return code, out + err
 
 
@@ -169,6 +170,34 @@ def a_shared_access_signature_is_sent_and_never_logged():
     assert code == 1 and "refused" in said and "cret" not in said, said
 
 
+def an_application_signs_in_before_azure_is_asked():
+    cloud = Cloud()
+    application = flag("AZURE", storage_account="account", container="b", az_tenant_id="t", client_id="c", client_secret="sesame", max_retries=1)
+    for login, why in (cloud.address, "account.blob.core.windows.net"), ("127.0.0.1:1", "could not get a token"):
+        code, said = compact(application, AZURE_AUTHORITY_HOST="http://" + login, HTTPS_PROXY="http://127.0.0.1:1", NO_PROXY="")
+        assert code == 1 and re.search(why + ".*refused", said) and "sesame" not in said, said
+    assert [(x["client_secret"], x["scope"]) for x in cloud.logins] == [("sesame", "https://storage.azure.com/.default")], cloud.logins
+
+
+class Keyed(S3):
+    def serve(self, request, body):
+        if "Credential=WEB/" in request.headers["Authorization"] and request.headers["X-Amz-Security-Token"] == "session":
+            super().serve(request, body)
+        else:
+            request.answer(403)
+
+
+def s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not():
+    keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
+    sts, refusing = Gate(answer=lambda _: (200, {}, keys)), Gate(answer=lambda _: (403, {}, b"<Message>Not you.</Message>"))
+    env = {"AWS_ACCESS_KEY_ID": "", "AWS_ROLE_ARN": "r", "AWS_WEB_IDENTITY_TOKEN_FILE": write(scratch() + "/token", "sesame"), "AWS_REGION": "",
+           "AWS_DEFAULT_REGION": "", "HTTPS_PROXY": "http://127.0.0.1:1", "NO_PROXY": ""}
+    for endpoint, why in (sts.url(), ""), (refusing.url(), "Not you"), ("http://127.0.0.1:1", "refused"), ("", "sts.us-east-1.amazonaws.com"):
+        code, said = compact(flag("S3", bucket="b", endpoint=Keyed().address, insecure=True, sts_endpoint=endpoint, max_retries=1), **env)
+        assert code == bool(why) and why in said and "sesame" not in said, said
+    assert len(sts.passed) == 1
+
+
 class Endless(S3):
     def list(self, request, _query):
         request.answer(200, b"<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken></ListBucketResult>")
@@ -209,4 +238,5 @@ def an_upload_costs_no_memory_by_its_size():
 
 if __name__ == "__main__":
     main([google_is_asked_with_one_token_a_process, azure_is_asked_with_a_key_and_gets_its_container, a_shared_access_signature_is_sent_and_never_logged,
+          an_application_signs_in_before_azure_is_asked, s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not,
           a_list_that_does_not_go_on_is_an_error, a_redirected_upload_is_no_upload, an_upload_costs_no_memory_by_its_size])
