@@ -153,11 +153,8 @@ static void fly_http(struct flight *f)
 static void udp_packet(void *arg, const struct addr *from, struct str bytes)
 {
     struct flight *f = arg;
-    struct buf sender = { 0 };
-    addr_write(&sender, from);
-    bool ours = str_eq(buf_view(&sender), f->ask->url) && bytes.n >= 2 && memcmp(bytes.p, f->ask->body.p, 2) == 0;
-    buf_deinit(&sender);
-    if (!ours)
+    struct addr asked;
+    if (!addr_parse(&asked, f->ask->url) || !addr_eq(from, &asked) || bytes.n < 2 || memcmp(bytes.p, f->ask->body.p, 2) != 0)
         return; /* late, or forged */
     buf_str(&f->ask->answer.body, bytes);
     f->ask->answer.arrived = true;

@@ -9,8 +9,8 @@ import urllib.parse
 import zlib
 
 from harness import *
-from local_servers import Authority, server_tls, text_of
-from net_lib import bind, own_mounts
+from local_servers import Authority, server_tls, text_of, write
+from net_lib import bind, need_own_mounts, own_mounts
 
 CONFIG = """
 global: {scrape_interval: 1s, scrape_timeout: 900ms}
@@ -204,6 +204,29 @@ def a_silent_name_server_and_a_pipe_hold_up_nobody():
     exporter.socket.close()
 
 
+def name_servers_are_tried_in_turn_however_they_are_written():
+    """The first is no address. The second is IPv4 written as IPv6, cuts its answer short, and hangs up on TCP. The third answers."""
+    need_own_mounts()
+    address = f"127.54.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+    resolv = write(scratch() + "/resolv.conf", f"nameserver nowhere\nnameserver ::ffff:{address}\nnameserver {address}\n")
+    with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server((address, 53)) as tcp:
+        udp.bind((address, 53))
+        udp.settimeout(15)
+        tcp.settimeout(15)
+        server = Server(CONFIG % "- {job_name: j, dns_sd_configs: [{names: [n.test.], type: A, port: 1}]}",
+                        extra=["--storage.tsdb.path=" + scratch()], preexec=lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf")))
+        question, peer = udp.recvfrom(512)
+        udp.sendto(bytes([question[0] ^ 1]) + question[1:], peer)  # forged
+        udp.sendto(question[:2] + b"\x83\x80" + question[4:], peer)
+        for answers in False, True:
+            with tcp.accept()[0] as connection:
+                question = connection.recv(512)[2:]
+                reply = question[:2] + bytes.fromhex("8180 0001 0001 0000 0000") + question[12:] + bytes.fromhex("c00c 0001 0001 00000001 0004 7f000009")
+                connection.sendall(bytes([0, len(reply)]) + (reply if answers else reply[:-1]))
+    wait_for("the target", lambda: b"127.0.0.9:1" in call(server.port, "GET", "/api/v1/targets")[2])
+    assert server.stop() == 0 and "nowhere:53 is no address" in server.output() and "EOF" in server.output(), server.output()
+
+
 def a_target_that_explodes_loses_only_its_new_series():
     exporter = Exporter({"metrics": lambda c: answer(c, b"a 1\nb 1\n" + b"".join(
         b"c{n=\"%d\"} 1\n" % n for n in (range(1000) if len(exporter.asked) > 2 else ())))})
@@ -298,4 +321,5 @@ def answers_are_taken_and_told_as_by_go():
 if __name__ == "__main__":
     main([hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
           long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file,
+          name_servers_are_tried_in_turn_however_they_are_written,
           a_silent_name_server_and_a_pipe_hold_up_nobody, certificates_are_judged_as_by_go, answers_are_taken_and_told_as_by_go])
