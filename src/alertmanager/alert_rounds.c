@@ -117,9 +117,8 @@ void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q)
 void alert_rounds_clock(struct alert_thread *t)
 {
     mono_ms now = loop_now(t->loop);
-    wall_ms at_zero, machine = wire_time_to_ms(clock_machine());
-    if (node_cards_clock(t->cards, now, machine, CLOCK_DIFFERS_MS, &at_zero) &&
-        node_clock_may_follow(at_zero + now.ms, machine, clock_agreed_ms())) {
+    wall_ms at_zero;
+    if (node_cards_clock(t->cards, now, wire_time_to_ms(clock_machine()), CLOCK_DIFFERS_MS, &at_zero)) {
         t->clock_holds = mono_add(now, CLOCK_HOLDS_MS);
         clock_agree(at_zero);
     } else if (mono_before(t->clock_holds, now)) {

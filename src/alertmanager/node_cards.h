@@ -28,12 +28,5 @@ void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now, const s
 
 /* Clocks, as the wall time that they showed when `now` was 0. True: most replicas, this one included, have the same, up to apart_ms. */
 MUST_CHECK bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int64_t apart_ms, wall_ms *at_zero);
-/* Most may be wrong, too, and who leaps ahead by minutes takes all alerts for ended. So their time is not taken if it is that far ahead
- * of both the machine's and the one in use: a replica that is behind says too much, one that is ahead says nothing. */
-#define CLOCK_LEAP_MS_MAX 150000 /* a Prometheus's alerts have three minutes left at least */
-static inline bool node_clock_may_follow(wall_ms theirs, wall_ms machine, wall_ms in_use)
-{
-    return theirs <= (machine > in_use ? machine : in_use) + CLOCK_LEAP_MS_MAX;
-}
 
 #endif

@@ -37,14 +37,20 @@ static bool is_near(int64_t a_ms, int64_t b_ms)
     return a_ms != CLOCK_UNKNOWN && b_ms != CLOCK_UNKNOWN && llabs(a_ms - b_ms) < CLOCK_DIFFERS_MS;
 }
 
+/* The time by such a clock where it differs from `own`, and may be taken; else `own`. */
+static struct wire_time instead_of(struct wire_time own, struct wire_time machine, int64_t at_zero_ms)
+{
+    if (at_zero_ms == CLOCK_UNKNOWN)
+        return own;
+    struct wire_time t = wire_time_add_ns(wire_time_from_ms(at_zero_ms), clock_mono_ns());
+    wall_ms ms = wire_time_to_ms(t);
+    return is_near(ms, wire_time_to_ms(own)) || ms - wire_time_to_ms(machine) > CLOCK_AHEAD_MS_MAX ? own : t;
+}
+
 struct wire_time clock_wall(void)
 {
     struct wire_time machine = clock_machine();
-    int64_t kept = atomic_load_explicit(&kept_at_zero_ms, memory_order_relaxed);
-    if (kept == CLOCK_UNKNOWN)
-        return machine;
-    struct wire_time steady = wire_time_add_ns(wire_time_from_ms(kept), clock_mono_ns());
-    return is_near(wire_time_to_ms(steady), wire_time_to_ms(machine)) ? machine : steady;
+    return instead_of(machine, machine, kept_at_zero_ms);
 }
 
 wall_ms clock_wall_ms(void)
@@ -64,16 +70,14 @@ void clock_agree(int64_t wall_at_zero_ms)
 
 int64_t clock_off_ms(void)
 {
-    int64_t agreed = atomic_load_explicit(&agreed_at_zero_ms, memory_order_relaxed);
-    if (agreed == CLOCK_UNKNOWN)
-        return 0;
-    int64_t off = agreed + clock_mono().ms - clock_wall_ms();
-    return is_near(off, 0) ? 0 : off;
+    struct wire_time machine = clock_machine(), wall = instead_of(machine, machine, kept_at_zero_ms);
+    return wire_time_to_ms(instead_of(wall, machine, agreed_at_zero_ms)) - wire_time_to_ms(wall);
 }
 
 struct wire_time clock_agreed(void)
 {
-    return wire_time_add_ms(clock_wall(), clock_off_ms());
+    struct wire_time machine = clock_machine();
+    return instead_of(instead_of(machine, machine, kept_at_zero_ms), machine, agreed_at_zero_ms);
 }
 
 wall_ms clock_agreed_ms(void)

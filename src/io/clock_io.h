@@ -19,6 +19,9 @@ wall_ms clock_wall_ms(void);
 /* Where replicas compare their clocks, the wall time that most of them agree on: what alerts, silences and the notification log go
  * by. It is clock_wall() unless that differs by CLOCK_DIFFERS_MS or more. */
 #define CLOCK_DIFFERS_MS 5000
+/* Most may be wrong, too, and who is ahead by minutes takes all alerts for ended: a replica that is behind says too much, one that is
+ * ahead says nothing. So neither time is taken while it is further ahead of the machine's, whichever of them has jumped. */
+#define CLOCK_AHEAD_MS_MAX 150000 /* a Prometheus's alerts have three minutes left at least */
 struct wire_time clock_agreed(void);
 wall_ms clock_agreed_ms(void);
 int64_t clock_off_ms(void); /* clock_agreed() - clock_wall() */

@@ -96,9 +96,6 @@ static void time_is_what_most_clocks_say(void **state)
     hear(&w, STR("c"), STR("3:3"), 650100, false);
     assert_true(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
     assert_in_range(at_zero + w.now.ms, 650000, 650100);
-    assert_false(node_clock_may_follow(650000, 50000, 50000)); /* ten minutes ahead: they may be the wrong ones */
-    assert_true(node_clock_may_follow(650000, 50000, 650000)); /* it was ours that jumped */
-    assert_true(node_clock_may_follow(140000, 50000, 50000) && node_clock_may_follow(50000, 650000, 650000));
     w.now.ms += 30000; /* a card that lay about while this process was stopped is no jump; two that agree are */
     hear(&w, STR("b"), STR("2:2"), 660000, false);
     assert_true(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));

@@ -57,7 +57,7 @@ static void alone_the_machine_is_right(void **state)
 static void alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have(void **state)
 {
     (void)state;
-    FOLLOW({ 0, 600000, 0, 600000 }, { 0, 4999, 0, 0 }, { 0, 5000, 0, 5000 }, { 0, -5000, 0, -5000 }, { 0, -4999, 0, 0 },
+    FOLLOW({ 0, 60000, 0, 60000 }, { 0, 4999, 0, 0 }, { 0, 5000, 0, 5000 }, { 0, -5000, 0, -5000 }, { 0, -4999, 0, 0 },
            { 0, -600000, 0, -600000 }, { 0, NOBODY, 0, 0 });
 }
 
@@ -75,6 +75,15 @@ static void a_jump_stands_when_most_have_jumped_or_nobody_says_otherwise(void **
     FOLLOW({ 0, 0, 0, 0 }, { 60000, -30000, 60000, -30000 }, { 60000, 0, 60000, 0 });
 }
 
+/* All were an hour ahead, and this one has been put right: by the others' time no alert would fire. */
+static void no_time_is_taken_that_is_minutes_ahead_of_the_machine(void **state)
+{
+    (void)state;
+    FOLLOW({ 3600000, 3600000, 3600000, 3600000 }, { 0, UNTOLD, 0, 0 }, { 0, 3600000, 0, 0 });
+    FOLLOW({ 0, 0, 0, 0 }, { -150000, 0, 0, 0 }, { -150001, 0, -150001, -150001 }, { 3600000, 0, 0, 0 });
+    FOLLOW({ 0, 150000, 0, 150000 }, { 0, 150001, 0, 0 });
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -82,6 +91,7 @@ int main(void)
         cmocka_unit_test(alerts_go_by_most_and_samples_never_by_a_time_that_the_machine_did_not_have),
         cmocka_unit_test(a_jump_from_the_time_of_most_is_undone_at_once),
         cmocka_unit_test(a_jump_stands_when_most_have_jumped_or_nobody_says_otherwise),
+        cmocka_unit_test(no_time_is_taken_that_is_minutes_ahead_of_the_machine),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
