@@ -98,14 +98,14 @@ void msg_accuse_encode(struct buf *out, enum message_type type, const struct msg
 
 void msg_alive_encode(struct buf *out, const struct msg_alive *m)
 {
-    ASSERT(m->vsn.n == VSN_BYTES); /* what is shorter kills others */
+    ASSERT(m->vsn.n >= VSN_BYTES); /* what is shorter kills others; a message that was received may have more */
     begin(out, MSG_ALIVE, 6);
     put_str(out, STR("Addr"), m->addr);
     put_u64(out, STR("Incarnation"), m->incarnation);
     put_bin(out, STR("Meta"), m->meta, m->meta_nil);
     put_str(out, STR("Node"), m->node);
     put_u64(out, STR("Port"), m->port);
-    put_str(out, STR("Vsn"), m->vsn);
+    put_str(out, STR("Vsn"), str_sub(m->vsn, 0, VSN_BYTES));
 }
 
 void msg_err_encode(struct buf *out, struct str text)

@@ -55,6 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err;
     struct gossip_config config = gossip_config_default();
     config.name = STR("self");
+    config.at_word = 2; /* the two that it knows: any other is a stranger */
     config.advertise = gossip_addr_v4(0x0a000001, 9094);
     struct gossip *g = gossip_new(&config, &stats, &err);
     struct gossip_event ev = { .kind = GOSSIP_START };

@@ -65,6 +65,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct str bytes = str_of((const char *)data + 1, size - 1);
     struct gossip_config config = gossip_config_default();
     config.name = STR("self");
+    config.at_word = 1; /* the second new name of a list is a stranger */
     config.advertise = gossip_addr_v4(0x0a000001, 9094);
     struct gossip *g = gossip_new(&config, &stats, &err);
     struct gossip_event ev = { .kind = GOSSIP_START };

@@ -227,6 +227,22 @@ static void who_knows_nobody_believes_the_member_that_it_joins(void **state)
     buf_deinit(&b);
 }
 
+static void a_version_of_more_than_six_bytes_is_taken_of_strangers_and_of_who_moves(void **state)
+{
+    (void)state;
+    const struct str vsn = STR("\1\5\2\0\0\0more");
+    one_alive(&o, "b", 5, 1);
+    flood("f", AT_WORD);
+    one_alive_full(&o, STR("new"), one_addr(7), 1, STR_EMPTY, vsn);
+    one_pass(&o, 20);
+    assert_true(answer("new"));
+    assert_int_equal(one_node_state(&o, "new"), GOSSIP_ALIVE);
+    one_accuse(&o, MSG_DEAD, "b", "b", 1);
+    one_alive_full(&o, STR("b"), one_addr(6), 2, STR_EMPTY, vsn);
+    one_pass(&o, 1500);
+    assert_true(gossip_addr_eq(address_of("b"), one_addr(6)));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -245,6 +261,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(an_old_address_is_asked_three_times_however_often_the_move_is_told, start,
                                         stop),
         cmocka_unit_test_setup_teardown(who_knows_nobody_believes_the_member_that_it_joins, start, stop),
+        cmocka_unit_test_setup_teardown(a_version_of_more_than_six_bytes_is_taken_of_strangers_and_of_who_moves, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
