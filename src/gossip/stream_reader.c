@@ -60,7 +60,7 @@ static void unwrap(struct stream_reader *r)
     buf_deinit(&r->raw);
     r->raw = r->plain;
     r->plain = (struct buf){ 0 };
-    r->at = 0;
+    r->at = r->retry_at = 0;
     r->unwrapped = true;
 }
 

@@ -2,6 +2,7 @@
 #include "unit/gossip/one_node.h"
 
 #include "crypto/aead.h"
+#include "wire/lzw.h"
 
 #include "gossip/tls_frame_int.h"
 
@@ -321,6 +322,34 @@ static void a_state_is_walked_past_unknown_fields_and_up_to_damage(void **state)
     buf_deinit(&part);
 }
 
+/* memberlist compresses whatever the size. */
+static void an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end(void **state)
+{
+    (void)state;
+    enum { BYTES = 600 << 10 };
+    const struct seal s = seal_of("", "0123456789abcdef");
+    struct stream_reader r = { .accepted = true };
+    struct buf plain = { 0 }, packed = { 0 }, wire = { 0 };
+    msg_user_header_encode(&plain, BYTES);
+    buf_fill(&plain, 'x', BYTES);
+    lzw_encode(buf_view(&plain), &packed);
+    buf_reset(&plain);
+    msg_compress_encode(&plain, buf_view(&packed));
+    buf_byte(&wire, MSG_ENCRYPT);
+    buf_be32(&wire, (uint32_t)plain.n + CRYPT_OVERHEAD);
+    char head[5];
+    memcpy(head, wire.p, sizeof head);
+    crypt_seal(&wire, s.keyring, (const uint8_t[12]){ 7 }, 1, buf_view(&plain), str_of(head, sizeof head));
+    assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_BUSY);
+    assert_int_equal(stream_read(&r, &s), STREAM_DONE);
+    assert_int_equal(r.tail.n, BYTES);
+    stream_reader_deinit(&r);
+    gossip_keyring_free(s.keyring);
+    buf_deinit(&plain);
+    buf_deinit(&packed);
+    buf_deinit(&wire);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -335,6 +364,7 @@ int main(void)
         cmocka_unit_test(a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes),
         cmocka_unit_test(a_key_file_has_sixty_four_keys_at_most_of_64_characters),
         cmocka_unit_test(a_state_is_walked_past_unknown_fields_and_up_to_damage),
+        cmocka_unit_test(an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end),
     };
     crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);
