@@ -238,13 +238,3 @@ void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m)
         .is_self = n == g->self,
     };
 }
-
-unsigned gossip_health(const struct gossip *g)
-{
-    return g->health;
-}
-
-size_t gossip_queued_count(const struct gossip *g)
-{
-    return g->user.count + g->fresh.count;
-}

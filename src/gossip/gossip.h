@@ -64,8 +64,7 @@ struct gossip_keyring;
 /* A key file: one base64 key a line, first = primary; blank lines and # lines skipped. ERR_INVALID names the line:
  * duplicates, other lengths, bad base64, no key at all. */
 MUST_CHECK struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err);
-MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count, struct err *err);
-size_t gossip_keyring_count(const struct gossip_keyring *k);
+MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count, struct err *err); /* 1 to 64 */
 void gossip_keyring_free(struct gossip_keyring *k);
 
 /* ---- configuration ---------------------------------------------------------------------------------------------- */
@@ -151,7 +150,7 @@ enum gossip_effect_kind {
     GOSSIP_MEMBER_LEFT,    /* name, addr, tocsin; dead: by failure, and its process may run still, only paused or cut off;
                             * else it said good-bye, or nobody listens at its address any more */
     GOSSIP_MEMBER_ENDED,   /* name: of one that left dead is now known that its process does not run */
-    GOSSIP_MEMBER_UPDATED, /* Meta or address changed */
+    GOSSIP_MEMBER_UPDATED, /* Meta changed */
     GOSSIP_JOINED,         /* tag, ok; bytes = why not */
     GOSSIP_COMPARED,       /* tag */
     GOSSIP_LEFT,           /* the good-bye is out, or its time is over */
@@ -208,8 +207,6 @@ size_t gossip_nodes_count(const struct gossip *g);   /* the whole list, dead and
 size_t gossip_members_count(const struct gossip *g); /* not dead, not left; self counts */
 /* i < gossip_nodes_count(), in no particular order. */
 void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m);
-unsigned gossip_health(const struct gossip *g);         /* 0 good ... 7 */
-size_t gossip_queued_count(const struct gossip *g);     /* user messages waiting for the gossip tick */
 
 /* ---- user state framing ---------------------------------------------------------------------------------------------- */
 

@@ -16,30 +16,16 @@ static bool key_ok(struct str key)
 
 struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count, struct err *err)
 {
-    if (count == 0 || count > KEYS_MAX) {
-        err_set(err, ERR_INVALID, count == 0 ? "no keys" : "too many keys");
-        return NULL;
-    }
+    ASSERT(count > 0 && count <= KEYS_MAX);
     struct gossip_keyring *k = mem_alloc(sizeof *k + count * sizeof(struct aead *));
-    for (size_t i = 0; i < count; i++) {
-        for (size_t j = 0; j < i; j++)
-            if (keys[i].n == keys[j].n && crypto_equal(keys[i], keys[j])) {
-                err_set(err, ERR_INVALID, "key %zu is there twice", i + 1);
-                goto bad;
-            }
-        if (!key_ok(keys[i])) {
-            err_set(err, ERR_INVALID, "key %zu: key size must be 16, 24 or 32 bytes", i + 1);
-            goto bad;
+    for (; k->count < count; k->count++) {
+        k->aeads[k->count] = aead_new(keys[k->count], err);
+        if (!k->aeads[k->count]) {
+            gossip_keyring_free(k);
+            return NULL;
         }
-        k->aeads[i] = aead_new(keys[i], err);
-        if (!k->aeads[i])
-            goto bad;
-        k->count++;
     }
     return k;
-bad:
-    gossip_keyring_free(k);
-    return NULL;
 }
 
 struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err)
@@ -68,23 +54,21 @@ struct gossip_keyring *gossip_keyring_parse(struct str file, struct err *err)
             goto out;
         }
         for (size_t j = 0; j + 1 < count; j++)
-            if (keys[j].n == keys[count - 1].n && crypto_equal(keys[j], keys[count - 1])) {
+            if (crypto_equal(keys[j], keys[count - 1])) {
                 err_set(err, ERR_INVALID, "line %u: key is there twice", number);
                 goto out;
             }
     }
-    k = gossip_keyring_of(keys, count, err);
+    if (count > 0)
+        k = gossip_keyring_of(keys, count, err);
+    else
+        err_set(err, ERR_INVALID, "no keys");
 out:
     for (size_t i = 0; i < count; i++) {
         crypto_wipe(raw[i].p, raw[i].capacity);
         buf_deinit(&raw[i]);
     }
     return k;
-}
-
-size_t gossip_keyring_count(const struct gossip_keyring *k)
-{
-    return k->count;
 }
 
 void gossip_keyring_free(struct gossip_keyring *k)

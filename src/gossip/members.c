@@ -156,13 +156,13 @@ static void broadcast_alive(struct gossip *g, const struct node *n)
         .vsn = str_of((const char *)n->vsn, VSN_BYTES),
     };
     msg_alive_encode(new_message(g), &m);
-    queue_put(&g->membership, m.node, STR_EMPTY, buf_view(&g->message))->notify = false;
+    queue_put(&g->membership, m.node, buf_view(&g->message));
 }
 
 static void broadcast_accusation(struct gossip *g, enum message_type type, const struct msg_accuse *m, bool notify)
 {
     msg_accuse_encode(new_message(g), type, m);
-    queue_put(&g->membership, m->node, STR_EMPTY, buf_view(&g->message))->notify = notify;
+    queue_put(&g->membership, m->node, buf_view(&g->message))->notify = notify;
 }
 
 void health_add(struct gossip *g, int delta)

@@ -33,23 +33,12 @@ size_t seal_overhead(const struct seal *s)
 
 #define CRYPT_BLOCK 16 /* version 0 pads to it, PKCS#7 */
 
-void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12], unsigned version, struct str plain,
-                struct str aad)
+void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12], struct str plain, struct str aad)
 {
-    ASSERT(version <= 1);
     ASSERT(k->count > 0);
-    buf_byte(out, (char)version);
+    buf_byte(out, 1); /* the version: 0 is only read */
     buf_append(out, nonce, AEAD_NONCE_BYTES);
-    if (version == 1) {
-        aead_seal(k->aeads[0], nonce, aad, plain, out);
-        return;
-    }
-    struct buf padded = { 0 };
-    size_t pad = CRYPT_BLOCK - plain.n % CRYPT_BLOCK;
-    buf_str(&padded, plain);
-    buf_fill(&padded, (char)pad, pad);
-    aead_seal(k->aeads[0], nonce, aad, buf_view(&padded), out);
-    buf_deinit(&padded);
+    aead_seal(k->aeads[0], nonce, aad, plain, out);
 }
 
 bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, struct str aad)
@@ -198,7 +187,7 @@ static void encrypt_unit(const struct seal *s, struct buf *out, struct str plain
 {
     uint8_t nonce[AEAD_NONCE_BYTES];
     s->nonce(s->nonce_arg, nonce);
-    crypt_seal(out, s->keyring, nonce, 1, plain, aad);
+    crypt_seal(out, s->keyring, nonce, plain, aad);
 }
 
 void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out, struct str plain, bool crc)
@@ -236,7 +225,7 @@ void packet_parts_add(struct packet_parts *p, int type, struct str body)
         buf_byte(&p->bytes, (char)type);
     buf_str(&p->bytes, body);
     ASSERT(p->bytes.n > at); /* P1 */
-    p->parts[p->count++] = str_of(NULL, p->bytes.n - at);
+    p->lengths[p->count++] = u16_from_size(p->bytes.n - at);
 }
 
 struct str packet_parts_join(const struct packet_parts *p, struct buf *out)
@@ -246,7 +235,7 @@ struct str packet_parts_join(const struct packet_parts *p, struct buf *out)
         buf_byte(out, MSG_COMPOUND);
         buf_byte(out, (char)(uint8_t)p->count);
         for (size_t i = 0; i < p->count; i++)
-            buf_be16(out, u16_from_size(p->parts[i].n));
+            buf_be16(out, p->lengths[i]);
     }
     buf_str(out, buf_view(&p->bytes));
     return buf_view(out);

@@ -31,8 +31,7 @@ enum unseal { UNSEAL_OK, UNSEAL_LABEL, UNSEAL_CRYPT, UNSEAL_BAD };
 /* ---- encryption ---- */
 
 #define CRYPT_OVERHEAD 29 /* version, nonce, tag */
-void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12], unsigned version, struct str plain,
-                struct str aad);
+void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12], struct str plain, struct str aad);
 /* Tries every key; appends the plain text to out. */
 MUST_CHECK bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, struct str aad);
 
@@ -60,9 +59,9 @@ void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
 
 /* Gathers messages for one packet: none, one bare, or a compound. */
 struct packet_parts {
-    struct str parts[GOSSIP_PARTS_MAX];
+    uint16_t lengths[GOSSIP_PARTS_MAX];
     size_t count;
-    struct buf bytes; /* the parts one after another; their pointers are set by packet_parts_join() */
+    struct buf bytes; /* the parts one after another */
 };
 void packet_parts_reset(struct packet_parts *p);
 void packet_parts_deinit(struct packet_parts *p);
@@ -93,6 +92,7 @@ struct stream_reader {
     bool unwrapped;   /* raw is now what was inside; nothing is appended any more */
     size_t at;        /* in raw: read so far */
     size_t body_at;   /* in the plain bytes: first byte not yet checked for completeness */
+    size_t nodes_at;  /* in the plain bytes: the first node map */
     int64_t nodes_left, tail_bytes;
     size_t retry_at;  /* raw.n that is worth another look */
     struct str body;  /* when done: type byte and content */

@@ -82,7 +82,7 @@ static void finish(struct queue *q, struct queue_item *item)
     mem_free(item);
 }
 
-struct queue_item *queue_put(struct queue *q, struct str name, struct str key, struct str bytes)
+struct queue_item *queue_put(struct queue *q, struct str name, struct str bytes)
 {
     if (name.n != 0) {
         struct queue_item *old = map_get(&q->by_name, name);
@@ -91,17 +91,14 @@ struct queue_item *queue_put(struct queue *q, struct str name, struct str key, s
             finish(q, old);
         }
     }
-    struct queue_item *item = mem_alloc(sizeof *item + name.n + key.n + bytes.n);
+    struct queue_item *item = mem_alloc(sizeof *item + name.n + bytes.n);
     char *p = (char *)(item + 1);
     item->name = str_of(p, name.n);
-    item->key = str_of(p + name.n, key.n);
-    item->bytes = str_of(p + name.n + key.n, bytes.n);
+    item->bytes = str_of(p + name.n, bytes.n);
     if (name.n != 0)
         memcpy(p, name.p, name.n);
-    if (key.n != 0)
-        memcpy(p + name.n, key.p, key.n);
     if (bytes.n != 0)
-        memcpy(p + name.n + key.n, bytes.p, bytes.n);
+        memcpy(p + name.n, bytes.p, bytes.n);
     item->id = ++q->next_id;
     tier_insert(q, item);
     if (item->name.n != 0) {

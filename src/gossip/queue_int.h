@@ -19,7 +19,6 @@ struct queue_item {
     bool notify;       /* its end is the end of our good-bye */
     uint64_t id;       /* rises: newest is greatest */
     struct str name;   /* node that it is about; empty: none */
-    struct str key;    /* user messages: the state key */
     struct str bytes;  /* what goes on the wire, type byte included for membership messages */
 };
 
@@ -40,7 +39,7 @@ struct queue {
 
 void queue_deinit(struct queue *q);
 /* Queues a copy. An item of the same non-empty name is replaced, and counts as finished. */
-struct queue_item *queue_put(struct queue *q, struct str name, struct str key, struct str bytes);
+struct queue_item *queue_put(struct queue *q, struct str name, struct str bytes);
 /* Takes what fits into limit_bytes at overhead_bytes each, at most parts_max items, calls take for each in order, and
  * counts a transmission for it; at transmit_limit it is dropped. Returns the bytes used, overheads included. */
 size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, size_t parts_max, uint32_t transmit_limit,

@@ -401,7 +401,7 @@ static void flush_records(struct gossip *g)
         if (l->items[i]->bulk)
             continue;
         gossip_part_encode(new_message(g), l->items[i]->key, l->items[i]->data);
-        struct queue_item *item = queue_put(&g->user, STR_EMPTY, l->items[i]->key, buf_view(&g->message));
+        struct queue_item *item = queue_put(&g->user, STR_EMPTY, buf_view(&g->message));
         if (count > 0)
             queue_sent(&g->user, item, user_limit(g));
     }
@@ -456,7 +456,7 @@ void spread_broadcast(struct gossip *g, struct str key, struct str data, bool re
     if (relay && !relays_at_once(g)) {
         gossip_part_encode(new_message(g), key, data);
         if (g->message.n <= GOSSIP_OVERSIZE_BYTES) {
-            queue_put(&g->user, STR_EMPTY, key, buf_view(&g->message));
+            queue_put(&g->user, STR_EMPTY, buf_view(&g->message));
             if (g->user.count > GOSSIP_QUEUE_MAX || g->user.bytes > GOSSIP_QUEUE_BYTES_MAX)
                 counter_add(&g->stats->messages_pruned, queue_prune(&g->user, GOSSIP_QUEUE_PRUNE));
             gauge_set(&g->stats->messages_queued, (double)g->user.count);

@@ -173,8 +173,7 @@ static enum stream_result read_push_pull(struct stream_reader *r, struct str bod
             r->header.user_state_bytes > (int64_t)GOSSIP_STREAM_BYTES_MAX)
             return bad(r, STREAM_BAD, "push/pull of a size that cannot be");
         r->header_done = true;
-        r->body_at = 1 + used;
-        r->nodes = str_of(NULL, r->body_at); /* an offset until the end is known */
+        r->nodes_at = r->body_at = 1 + used;
         r->nodes_left = r->header.nodes;
         r->tail_bytes = r->header.user_state_bytes;
     }
@@ -186,11 +185,8 @@ static enum stream_result read_push_pull(struct stream_reader *r, struct str bod
         r->body_at += used;
         r->nodes_left--;
     }
-    size_t nodes_at = r->nodes.p ? 0 : r->nodes.n;
-    enum stream_result result = read_tail(r, body);
-    if (result == STREAM_DONE)
-        r->nodes = str_sub(body, nodes_at, r->body_at - nodes_at);
-    return result;
+    r->nodes = str_sub(body, r->nodes_at, r->body_at - r->nodes_at);
+    return read_tail(r, body);
 }
 
 /* Pings and acks are small maps: one that does not decode is not all there yet, or never will be. */

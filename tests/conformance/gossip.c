@@ -677,15 +677,15 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
     struct str got;
     struct buf aad = { 0 };
 
-    /* Sealing gives the same bytes. */
+    /* Sealing gives the same bytes, of the version that is written. */
     size_t header = label.n ? 2 + label.n : 0;
-    crypt_seal(&unit, ring, nonce_now, version, plain, label);
-    (void)(str_eq(buf_view(&unit), str_from(packet, header)) || wrong("packet seals to other bytes"));
+    crypt_seal(&unit, ring, nonce_now, plain, label);
+    (void)(version == 0 || str_eq(buf_view(&unit), str_from(packet, header)) || wrong("packet seals to other bytes"));
     buf_append(&aad, stream.p + header, 5);
     buf_str(&aad, label);
     buf_reset(&unit);
-    crypt_seal(&unit, ring, nonce_now, version, plain, buf_view(&aad));
-    (void)(str_eq(buf_view(&unit), str_from(stream, header + 5)) || wrong("stream seals to other bytes"));
+    crypt_seal(&unit, ring, nonce_now, plain, buf_view(&aad));
+    (void)(version == 0 || str_eq(buf_view(&unit), str_from(stream, header + 5)) || wrong("stream seals to other bytes"));
 
     /* Opening gives the plain bytes, with the right key in any place, and only with the right key and label. */
     (void)((packet_open(&s, &scratch, packet, &got) == UNSEAL_OK && str_eq(got, plain)) || wrong("packet does not open"));

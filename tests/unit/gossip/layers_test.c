@@ -246,29 +246,22 @@ static void an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_
     }
 }
 
-static void a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes(void **state)
+static void a_keyring_has_one_to_sixty_four_keys_of_the_sizes_of_aes(void **state)
 {
     (void)state;
     char bytes[100];
-    struct str keys[65];
+    struct str keys[64];
     struct err err;
     for (size_t i = 0; i < sizeof bytes; i++)
         bytes[i] = (char)i;
     for (size_t i = 0; i < ARRAY_LEN(keys); i++)
         keys[i] = str_of(bytes + i, 16 + 8 * (i % 3));
     struct gossip_keyring *k = gossip_keyring_of(keys, 64, &err);
-    assert_int_equal(gossip_keyring_count(k), 64);
+    assert_int_equal(k->count, 64);
     gossip_keyring_free(k);
-    assert_null(gossip_keyring_of(keys, 65, &err));
-    assert_string_equal(err.text, "too many keys");
-    assert_null(gossip_keyring_of(keys, 0, &err));
-    assert_string_equal(err.text, "no keys");
-    keys[2] = keys[0];
-    assert_null(gossip_keyring_of(keys, 3, &err));
-    assert_string_equal(err.text, "key 3 is there twice");
     keys[1].n = 17;
     assert_null(gossip_keyring_of(keys, 3, &err));
-    assert_string_equal(err.text, "key 2: key size must be 16, 24 or 32 bytes");
+    assert_string_equal(err.text, "key size must be 16, 24 or 32 bytes, not 17");
 }
 
 static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state)
@@ -279,7 +272,7 @@ static void a_key_file_has_sixty_four_keys_at_most_of_64_characters(void **state
     for (int i = 0; i < 64; i++)
         buf_printf(&file, "%032d\n", i);
     struct gossip_keyring *k = gossip_keyring_parse(buf_view(&file), &err);
-    assert_int_equal(gossip_keyring_count(k), 64);
+    assert_int_equal(k->count, 64);
     gossip_keyring_free(k);
     buf_printf(&file, "#\n%032d\n", 64);
     assert_null(gossip_keyring_parse(buf_view(&file), &err));
@@ -339,7 +332,7 @@ static void an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end(void 
     buf_be32(&wire, (uint32_t)plain.n + CRYPT_OVERHEAD);
     char head[5];
     memcpy(head, wire.p, sizeof head);
-    crypt_seal(&wire, s.keyring, (const uint8_t[12]){ 7 }, 1, buf_view(&plain), str_of(head, sizeof head));
+    crypt_seal(&wire, s.keyring, (const uint8_t[12]){ 7 }, buf_view(&plain), str_of(head, sizeof head));
     assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_BUSY);
     assert_int_equal(stream_read(&r, &s), STREAM_DONE);
     assert_int_equal(r.tail.n, BYTES);
@@ -361,7 +354,7 @@ int main(void)
         cmocka_unit_test(a_frame_is_read_when_all_of_it_is_there_and_no_further),
         cmocka_unit_test(a_frame_that_is_not_ours_ends_the_connection),
         cmocka_unit_test(an_answer_leaves_out_the_data_of_parts_with_the_same_records_in_any_order),
-        cmocka_unit_test(a_keyring_has_one_to_sixty_four_different_keys_of_the_sizes_of_aes),
+        cmocka_unit_test(a_keyring_has_one_to_sixty_four_keys_of_the_sizes_of_aes),
         cmocka_unit_test(a_key_file_has_sixty_four_keys_at_most_of_64_characters),
         cmocka_unit_test(a_state_is_walked_past_unknown_fields_and_up_to_damage),
         cmocka_unit_test(an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end),

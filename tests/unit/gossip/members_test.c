@@ -184,7 +184,7 @@ static void suspicion_of_self_is_refuted_with_the_next_incarnation(void **state)
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 2);
     assert_int_equal(m.state, GOSSIP_ALIVE);
-    assert_int_equal(gossip_health(o.g), 1);
+    assert_int_equal(o.g->health, 1);
     one_accuse(&o, MSG_DEAD, "self", "a", 40);
     assert_true(one_node(&o, "self", &m));
     assert_int_equal(m.incarnation, 41);

@@ -240,16 +240,12 @@ static void bad_padding_of_version_zero_is_refused(void **state)
     uint8_t nonce[12] = { 1 };
     struct buf unit = { 0 }, out = { 0 };
     static const char *const tails[] = { "\x00", "\x11", "\x20" };
-    crypt_seal(&unit, ring, nonce, 0, STR("0123456789abcdef"), STR_EMPTY);
-    assert_int_equal(unit.n, 16 + 16 + 29); /* a whole block of padding */
-    assert_true(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY));
-    assert_true(str_eq(buf_view(&out), STR("0123456789abcdef")));
     for (size_t i = 0; i < ARRAY_LEN(tails); i++) {
         struct buf padded = { 0 };
         buf_c(&padded, "0123456789abcde");
         buf_append(&padded, tails[i], 1);
         buf_reset(&unit);
-        crypt_seal(&unit, ring, nonce, 1, buf_view(&padded), STR_EMPTY);
+        crypt_seal(&unit, ring, nonce, buf_view(&padded), STR_EMPTY);
         unit.p[0] = 0; /* says that it was padded */
         buf_reset(&out);
         assert_false(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY));
@@ -267,7 +263,7 @@ static void key_files_are_checked_line_by_line(void **state)
     struct err err;
     struct gossip_keyring *k = gossip_keyring_parse(STR("# keys\n\nMDEyMzQ1Njc4OWFiY2RlZg==\r\nMDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"), &err);
     assert_non_null(k);
-    assert_int_equal(gossip_keyring_count(k), 2);
+    assert_int_equal(k->count, 2);
     gossip_keyring_free(k);
     static const struct {
         const char *file, *say;
@@ -306,14 +302,11 @@ static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
     const uint8_t nonce[12] = { 1 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf unit = { 0 }, out = { 0 };
-        crypt_seal(&unit, ring, nonce, 1, cases[i].sealed, STR_EMPTY);
+        crypt_seal(&unit, ring, nonce, cases[i].sealed, STR_EMPTY);
         unit.p[0] = cases[i].version;
         buf_c(&out, "\1\1"); /* what was there stays */
         assert_int_equal(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY), cases[i].left >= 0);
         assert_int_equal(out.n, 2 + (cases[i].left > 0 ? cases[i].left : 0));
-        buf_reset(&unit);
-        crypt_seal(&unit, ring, nonce, 0, cases[i].sealed, STR_EMPTY);
-        assert_int_equal(unit.n, 29 + (cases[i].sealed.n < 16 ? 16 : 32));
         buf_deinit(&unit);
         buf_deinit(&out);
     }

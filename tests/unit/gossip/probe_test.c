@@ -96,7 +96,7 @@ static void an_unanswered_probe_asks_others_then_suspects(void **state)
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
-    assert_int_equal(gossip_health(o.g), 3); /* three nacks expected, none came */
+    assert_int_equal(o.g->health, 3); /* three nacks expected, none came */
 }
 
 static void nacks_spare_the_health(void **state)
@@ -115,7 +115,7 @@ static void nacks_spare_the_health(void **state)
     buf_deinit(&b);
     one_pass(&o, 500);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
-    assert_int_equal(gossip_health(o.g), 1);
+    assert_int_equal(o.g->health, 1);
 }
 
 static void a_late_ack_through_a_relay_counts(void **state)
@@ -154,7 +154,7 @@ static void a_tcp_ping_saves_a_node_whose_packets_are_lost(void **state)
     assert_non_null(one_effect(&o, GOSSIP_CLOSE));
     one_pass(&o, 600);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
-    assert_int_equal(gossip_health(o.g), 0);
+    assert_int_equal(o.g->health, 0);
 }
 
 static void the_tcp_ping_ends_with_the_round(void **state)
@@ -208,9 +208,9 @@ static void health_stretches_the_round(void **state)
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
     health_add(o.g, 100);
-    assert_int_equal(gossip_health(o.g), 7);
+    assert_int_equal(o.g->health, 7);
     health_add(o.g, -100);
-    assert_int_equal(gossip_health(o.g), 0);
+    assert_int_equal(o.g->health, 0);
 }
 
 static void pings_for_another_name_are_ignored(void **state)
@@ -395,7 +395,7 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
             nack(seq);
         one_pass(&o, 500);
         one_expect_log(&o, LOG_INFO, "Suspect a has failed, no acks received");
-        assert_int_equal(gossip_health(o.g), cases[i].health);
+        assert_int_equal(o.g->health, cases[i].health);
     }
 }
 
@@ -415,7 +415,7 @@ static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **
         ack(seq);
         assert_int_equal(one_effects(&o, GOSSIP_ABORT), round == 1);
         ack(seq);
-        assert_int_equal(gossip_health(o.g), round == 2 ? 1 : 2);
+        assert_int_equal(o.g->health, round == 2 ? 1 : 2);
     }
     assert_int_equal(metric_vec_histogram(o.stats.pings_seconds, &(struct str){ "a", 1 })->buckets[0], 2);
 }

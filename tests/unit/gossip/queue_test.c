@@ -35,7 +35,7 @@ static size_t fill(struct queue *q, size_t limit, size_t overhead, size_t parts,
 
 static void put(struct queue *q, const char *name, const char *bytes)
 {
-    (void)queue_put(q, str_c(name), STR_EMPTY, str_c(bytes));
+    (void)queue_put(q, str_c(name), str_c(bytes));
 }
 
 static void fewest_then_longest_then_newest(void **state)
@@ -129,7 +129,7 @@ static void any_order_of_calls_keeps_the_books(void **state)
         case 0:
         case 1:
             snprintf(name, sizeof name, "%u", (unsigned)rng_below(&rng, 50));
-            (void)queue_put(&q, rng_below(&rng, 2) ? str_c(name) : STR_EMPTY, STR("key"), str_of(bytes, 1 + rng_below(&rng, 60)));
+            (void)queue_put(&q, rng_below(&rng, 2) ? str_c(name) : STR_EMPTY, str_of(bytes, 1 + rng_below(&rng, 60)));
             break;
         case 2:
             (void)fill(&q, rng_below(&rng, 500), 3, 1 + rng_below(&rng, 100), 4);
@@ -159,8 +159,8 @@ static void an_item_keeps_its_texts_and_what_is_sent_otherwise_counts(void **sta
 {
     (void)state;
     struct queue q = { 0 };
-    struct queue_item *item = queue_put(&q, STR("n"), STR("k"), STR("b"));
-    assert_true(str_eq(item->name, STR("n")) && str_eq(item->key, STR("k")) && str_eq(item->bytes, STR("b")));
+    struct queue_item *item = queue_put(&q, STR("n"), STR("b"));
+    assert_true(str_eq(item->name, STR("n")) && str_eq(item->bytes, STR("b")));
     queue_sent(&q, item, 2);
     assert_true(q.count == 1 && item->transmits == 1);
     queue_sent(&q, item, 2);

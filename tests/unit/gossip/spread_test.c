@@ -4,6 +4,12 @@
 
 static struct one o;
 
+/* User messages that wait for a flush or the gossip tick. */
+static size_t queued(void)
+{
+    return o.g->user.count + o.g->fresh.count;
+}
+
 static int start(void **state)
 {
     (void)state;
@@ -71,7 +77,7 @@ static void it_is_sent_three_rounds_in_all(void **state)
     one_forget(&o);
     one_pass(&o, 5000);
     assert_int_equal(one_sent(&o, MSG_USER), 2); /* with the one at once: 3 transmissions */
-    assert_int_equal(gossip_queued_count(o.g), 0);
+    assert_int_equal(queued(), 0);
 }
 
 static void without_members_it_waits_for_one(void **state)
@@ -170,7 +176,7 @@ static void a_small_burst_takes_several_packets_at_once(void **state)
     assert_int_equal(o.g->streams.count, 0);
     /* The queue of 40 drains several packets a tick. */
     one_pass(&o, 1000);
-    assert_int_equal(gossip_queued_count(o.g), 0);
+    assert_int_equal(queued(), 0);
 }
 
 /* Reads what was written to the first stream that was dialled, and lets every stream succeed. */
@@ -433,12 +439,12 @@ static void the_queue_is_pruned_and_bounded(void **state)
     struct gossip_event ev = { .kind = GOSSIP_BROADCAST, .relay = true, .key = STR("sil"), .bytes = STR("x") };
     for (unsigned i = 0; i < GOSSIP_QUEUE_MAX + 10; i++)
         one_step(&o, &ev);
-    assert_true(gossip_queued_count(o.g) <= GOSSIP_QUEUE_MAX);
+    assert_true(queued() <= GOSSIP_QUEUE_MAX);
     assert_true(counter_get(&o.stats.messages_pruned) >= GOSSIP_QUEUE_MAX - GOSSIP_QUEUE_PRUNE);
     for (unsigned i = 0; i < 6000; i++)
         one_step(&o, &ev);
     one_pass(&o, GOSSIP_PRUNE_MS);
-    assert_int_equal(gossip_queued_count(o.g), GOSSIP_QUEUE_PRUNE);
+    assert_int_equal(queued(), GOSSIP_QUEUE_PRUNE);
 }
 
 static void sends_and_sizes_are_counted_by_transmission(void **state)
@@ -570,7 +576,7 @@ static void a_flush_fills_packets_to_the_byte_and_each_key_decides_about_tcp_for
             broadcast(STR("sil"), record('r', cases[i].bytes));
         if (cases[i].streams)
             broadcast(STR("nfl"), STR("by packet"));
-        assert_int_equal(gossip_queued_count(o.g), 1 + cases[i].records + cases[i].streams);
+        assert_int_equal(queued(), 1 + cases[i].records + cases[i].streams);
         assert_int_equal(gossip_deadline(o.g).ms, o.now.ms + GOSSIP_FLUSH_GAP_MS);
         one_pass(&o, GOSSIP_FLUSH_GAP_MS);
         assert_int_equal(o.packets_count, cases[i].packets + cases[i].streams);
@@ -621,9 +627,9 @@ static void an_own_message_goes_by_packet_as_long_as_it_fits(void **state)
     }
     broadcast(STR_EMPTY, STR("x"));
     broadcast(record('k', GOSSIP_NAME_BYTES_MAX + 1), STR("x"));
-    assert_int_equal(gossip_queued_count(o.g), 0);
+    assert_int_equal(queued(), 0);
     broadcast(record('k', GOSSIP_NAME_BYTES_MAX), STR_EMPTY);
-    assert_int_equal(gossip_queued_count(o.g), 1);
+    assert_int_equal(queued(), 1);
 }
 
 static void a_message_by_tcp_is_sent_when_the_other_side_ends_the_stream_without_a_word(void **state)
