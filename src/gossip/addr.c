@@ -4,11 +4,31 @@
 
 #include "base/bytes.h"
 #include "base/num.h"
-#include "http/ip.h"
 
 bool gossip_addr_eq(struct gossip_addr a, struct gossip_addr b)
 {
-    return a.ip_bytes == b.ip_bytes && a.port == b.port && memcmp(a.ip, b.ip, a.ip_bytes) == 0;
+    return a.port == b.port && gossip_addr_same_host(a, b);
+}
+
+bool gossip_addr_same_host(struct gossip_addr a, struct gossip_addr b)
+{
+    return a.ip_bytes == b.ip_bytes && memcmp(a.ip, b.ip, a.ip_bytes) == 0;
+}
+
+struct gossip_addr gossip_addr_of(struct ip ip, uint16_t port)
+{
+    ASSERT(ip.n <= sizeof ip.b);
+    struct gossip_addr a = { .ip_bytes = ip.n, .port = port };
+    memcpy(a.ip, ip.b, ip.n);
+    return a;
+}
+
+struct ip gossip_addr_ip(struct gossip_addr a)
+{
+    ASSERT(a.ip_bytes <= sizeof a.ip);
+    struct ip ip = { .n = a.ip_bytes };
+    memcpy(ip.b, a.ip, a.ip_bytes);
+    return ip;
 }
 
 struct gossip_addr gossip_addr_v4(uint32_t ip, uint16_t port)
@@ -27,17 +47,13 @@ bool gossip_addr_parse(struct str text, struct gossip_addr *addr)
     if (!host_port_split(text, &host, &port, &why) || !ip_parse(host, &ip) || !num_parse_u64(port, 10, &n) ||
         n > 65535)
         return false;
-    ip = ip_unmap(&ip);
-    *addr = (struct gossip_addr){ .ip_bytes = ip.n, .port = (uint16_t)n };
-    memcpy(addr->ip, ip.b, ip.n);
+    *addr = gossip_addr_of(ip_unmap(&ip), (uint16_t)n);
     return true;
 }
 
 struct str gossip_addr_text(struct gossip_addr a, char text[GOSSIP_ADDR_TEXT_MAX])
 {
-    ASSERT(a.ip_bytes <= 16);
-    struct ip ip = { .n = a.ip_bytes };
-    memcpy(ip.b, a.ip, a.ip_bytes);
+    struct ip ip = gossip_addr_ip(a);
     struct buf host = { 0 }, port = { 0 }, joined = { 0 };
     if (ip.n != 0) {
         ip = ip_unmap(&ip);
@@ -45,9 +61,9 @@ struct str gossip_addr_text(struct gossip_addr a, char text[GOSSIP_ADDR_TEXT_MAX
     }
     buf_u64(&port, a.port);
     host_port_join(&joined, buf_view(&host), buf_view(&port));
-    size_t n = joined.n < GOSSIP_ADDR_TEXT_MAX ? joined.n : GOSSIP_ADDR_TEXT_MAX - 1;
-    memcpy(text, joined.p, n);
-    text[n] = '\0';
+    size_t n = joined.n;
+    ASSERT(n < GOSSIP_ADDR_TEXT_MAX); /* 39 of an address, brackets, colon, 5 of a port */
+    memcpy(text, joined.p, n + 1);
     buf_deinit(&host);
     buf_deinit(&port);
     buf_deinit(&joined);

@@ -56,8 +56,7 @@ struct fetch_job {
 struct sync_peer {
     struct str name; /* behind the struct */
     struct list_job list;
-    struct fetch_job *fetches, **fetches_end;
-    size_t fetches_count;
+    struct fetch_job *fetches; /* oldest first */
 };
 
 struct alert_sync {
@@ -126,17 +125,15 @@ static void out_shift(struct alert_sync_out *out, bool to_pointers)
     }
 }
 
-/* Opens a message; its bytes are what is appended to out->bytes until end(). */
-static size_t begin(struct alert_sync *s, bool header, uint32_t round)
+/* Opens a message with its header; its bytes are what is appended to out->bytes until end(). */
+static size_t begin(struct alert_sync *s, uint32_t round)
 {
     struct buf *b = &s->out->bytes;
     size_t at = b->n;
-    if (header) {
-        buf_byte(b, VERSION);
-        buf_byte(b, (char)(uint8_t)s->config.name.n);
-        buf_str(b, s->config.name);
-        buf_le32(b, round);
-    }
+    buf_byte(b, VERSION);
+    buf_byte(b, (char)(uint8_t)s->config.name.n);
+    buf_str(b, s->config.name);
+    buf_le32(b, round);
     return at;
 }
 
@@ -187,7 +184,6 @@ static void peer_up(struct alert_sync *s, struct str name)
     struct sync_peer *p = mem_alloc(sizeof *p + name.n);
     memcpy(p + 1, name.p, name.n);
     p->name = str_of((const char *)(p + 1), name.n);
-    p->fetches_end = &p->fetches;
     MEM_RESERVE(s->peers, s->peers_capacity, s->peers_count + 1);
     s->peers[s->peers_count++] = p;
     map_put(&s->by_name, p->name, p);
@@ -260,25 +256,17 @@ static void round_begin(struct alert_sync *s)
     if (s->peers_count == 0)
         return;
     st->bucket_hashes(st->arg, s->now_wall, hashes);
+    size_t at = begin(s, s->round); /* the same bytes for all */
+    struct entries entries = { &s->out->bytes, 0 };
+    for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
+        buf_le64(&s->out->bytes, hashes[b]);
+    st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put, &entries);
     size_t ask = s->peers_count < PEERS_ROUND ? s->peers_count : PEERS_ROUND;
-    size_t first_at = 0, first_n = 0;
     for (size_t i = 0; i < ask; i++) {
         size_t j = i + rng_below(&s->rng, s->peers_count - i);
         struct sync_peer *p = s->peers[j];
         s->peers[j] = s->peers[i];
         s->peers[i] = p;
-        size_t at = begin(s, i == 0, s->round);
-        if (i == 0) {
-            struct entries entries = { &s->out->bytes, 0 };
-            for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
-                buf_le64(&s->out->bytes, hashes[b]);
-            st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put, &entries);
-            first_at = at;
-            first_n = s->out->bytes.n - at;
-        } else {
-            buf_reserve(&s->out->bytes, first_n);
-            buf_append(&s->out->bytes, s->out->bytes.p + first_at, first_n);
-        }
         end(s, p, STR(ALERT_SYNC_DIGEST), at);
         counter_add(&s->stats->digests_sent, 1);
     }
@@ -347,7 +335,7 @@ static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body
     static char asked; /* the value that says "asked for" */
     if (body.n % ENTRY_BYTES != 0 || body.n / ENTRY_BYTES > ENTRIES_MAX)
         return false;
-    size_t at = begin(s, true, s->round), count = 0;
+    size_t at = begin(s, s->round), count = 0;
     for (size_t i = 0; i < body.n / ENTRY_BYTES; i++) {
         struct alert_sync_entry e = get_entry(body.p + i * ENTRY_BYTES);
         if (s->wanted.count >= WANTED_MAX || map64_get(&s->wanted, e.fp) || !is_wanted(s, e))
@@ -368,16 +356,17 @@ static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body
 
 static bool take_fetch(struct sync_peer *p, struct str body)
 {
-    size_t count = body.n / sizeof(uint64_t);
-    if (body.n % sizeof(uint64_t) != 0 || count == 0 || count > ENTRIES_MAX || p->fetches_count >= FETCHES_MAX)
+    size_t count = body.n / sizeof(uint64_t), jobs = 0;
+    struct fetch_job **last = &p->fetches;
+    for (; *last; last = &(*last)->next)
+        jobs++;
+    if (body.n % sizeof(uint64_t) != 0 || count == 0 || count > ENTRIES_MAX || jobs >= FETCHES_MAX)
         return false;
     struct fetch_job *job = mem_alloc(sizeof *job + body.n);
     job->count = count;
     for (size_t i = 0; i < count; i++)
         job->fps[i] = get_le64(body.p + i * sizeof(uint64_t));
-    *p->fetches_end = job;
-    p->fetches_end = &job->next;
-    p->fetches_count++;
+    *last = job;
     return true;
 }
 
@@ -400,14 +389,14 @@ static void work_list(struct alert_sync *s, struct sync_peer *p)
 {
     const struct alert_sync_store *st = &s->config.store;
     struct list_job *job = &p->list;
-    size_t at = begin(s, true, job->round), looked = 0;
+    size_t at = begin(s, job->round), entries_at = s->out->bytes.n;
     struct entries entries = { &s->out->bytes, 0 };
     while (job->next_bucket < ALERT_SYNC_BUCKETS && entries.count < SLICE_ENTRIES) {
         unsigned b = job->next_bucket++;
         if (job->buckets[b])
             st->bucket_list(st->arg, s->now_wall, b, visit_put, &entries);
     }
-    looked = entries.count;
+    size_t looked = entries.count;
     for (; job->expiring_at < job->expiring_count && looked < SLICE_ENTRIES; looked++) {
         struct alert_sync_entry theirs = job->expiring[job->expiring_at++], ours;
         if (!job->buckets[theirs.fp >> 56] && st->lookup(st->arg, theirs.fp, &ours) &&
@@ -415,11 +404,8 @@ static void work_list(struct alert_sync *s, struct sync_peer *p)
             visit_put(&entries, ours);
     }
     bool done = job->next_bucket == ALERT_SYNC_BUCKETS && job->expiring_at == job->expiring_count;
-    size_t header = 2 + s->config.name.n + 4;
-    if (entries.count > ENTRIES_MAX) { /* a bucket of thousands: the rest differs next time too */
-        buf_truncate(&s->out->bytes, at + header + ENTRIES_MAX * ENTRY_BYTES);
-        entries.count = ENTRIES_MAX;
-    }
+    if (entries.count > ENTRIES_MAX) /* a bucket of thousands: the rest differs next time too */
+        buf_truncate(&s->out->bytes, entries_at + ENTRIES_MAX * ENTRY_BYTES);
     if (entries.count > 0) {
         end(s, p, STR(ALERT_SYNC_LIST), at);
         counter_add(&s->stats->lists_sent, 1);
@@ -434,7 +420,7 @@ static void work_fetch(struct alert_sync *s, struct sync_peer *p)
 {
     const struct alert_sync_store *st = &s->config.store;
     struct fetch_job *job = p->fetches;
-    size_t at = begin(s, false, 0);
+    size_t at = s->out->bytes.n; /* records have no header */
     uint64_t served = 0;
     for (size_t i = 0; i < SLICE_RECORDS && job->at < job->count && s->out->bytes.n - at < RECORDS_BYTES; i++)
         served += st->encode(st->arg, job->fps[job->at++], &s->out->bytes);
@@ -444,9 +430,6 @@ static void work_fetch(struct alert_sync *s, struct sync_peer *p)
     if (job->at < job->count)
         return;
     p->fetches = job->next;
-    if (!p->fetches)
-        p->fetches_end = &p->fetches;
-    p->fetches_count--;
     mem_free(job);
 }
 

@@ -71,8 +71,6 @@ static void stream_free(struct gossip *g, struct stream *s)
     if (s->accepted_push_pull)
         g->push_pulls--;
     map64_remove(&g->streams, s->id);
-    if (s->blob)
-        blob_release(g, s->blob);
     stream_reader_deinit(&s->reader);
     mem_free(s);
 }
@@ -93,11 +91,12 @@ void exchange_deinit(struct gossip *g)
 static void compared(struct gossip *g, uint64_t tag)
 {
     const struct stream *s;
-    for (size_t at = 0; tag && (s = map64_next(&g->streams, &at)) != NULL;)
+    if (!tag)
+        return;
+    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;)
         if (s->role == STREAM_PUSH_PULL && !s->join && s->tag == tag)
             return;
-    if (tag)
-        effect_add(g, GOSSIP_COMPARED)->tag = tag;
+    effect_add(g, GOSSIP_COMPARED)->tag = tag;
 }
 
 /* The end of a stream, and what it means to whoever wanted it. `why` may point into the stream. */
@@ -119,7 +118,6 @@ static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
     } else if (s->role == STREAM_PUSH_PULL && !ok) {
         effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s", STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
     }
-    s->blob = NULL;
     stream_free(g, s);
     compared(g, compare);
     if (n)
@@ -141,6 +139,12 @@ static void fail(struct gossip *g, struct stream *s, struct str why)
     finish(g, s, false, why);
 }
 
+static void refuse(struct gossip *g, struct stream *s, struct str why) /* E3 */
+{
+    counter_add(&g->stats->streams_refused, 1);
+    fail(g, s, why);
+}
+
 static void timeout(struct gossip *g, struct gtimer *t)
 {
     fail(g, container_of(t, struct stream, timer), STR("i/o timeout"));
@@ -154,8 +158,7 @@ static void renew(struct gossip *g, struct stream *s)
 void exchange_abort(struct gossip *g, uint64_t id)
 {
     struct stream *s = map64_get(&g->streams, id);
-    if (!s)
-        return;
+    ASSERT(s != NULL && s->role == STREAM_PING); /* others hold a blob, or somebody waits for their end */
     effect_add(g, GOSSIP_ABORT)->stream = s->id;
     stream_free(g, s);
 }
@@ -284,14 +287,8 @@ void exchange_join(struct gossip *g, struct gossip_addr to, uint64_t tag)
  * twice. The bound keeps a flapping network from becoming a storm of full states. */
 void exchange_heal(struct gossip *g, const struct node *n)
 {
-    g->heal_tokens += (double)(g->now.ms - g->heal_at.ms) / GOSSIP_HEALS_EVERY_MS;
-    g->heal_at = g->now;
-    if (g->heal_tokens > GOSSIP_HEALS_BURST)
-        g->heal_tokens = GOSSIP_HEALS_BURST;
-    if (g->heal_tokens < 1.0)
-        return;
-    g->heal_tokens -= 1.0;
-    push_pull_with(g, n->addr, false, 0);
+    if (ration_take(&g->heals, g->now, GOSSIP_HEALS_EVERY_MS, GOSSIP_HEALS_BURST))
+        push_pull_with(g, n->addr, false, 0);
 }
 
 /* tocsin NULL: of either kind. */
@@ -340,8 +337,6 @@ static void push_pull_tick(struct gossip *g, struct gtimer *t)
 void exchange_start(struct gossip *g)
 {
     g->push_pull_timer.fire = push_pull_tick;
-    g->heal_tokens = GOSSIP_HEALS_BURST;
-    g->heal_at = g->now;
     int64_t interval = g->config.pushpull_interval_ms;
     if (interval > 0)
         gtimer_in(&g->timers, &g->push_pull_timer, g->now,
@@ -369,20 +364,6 @@ bool exchange_user(struct gossip *g, struct node *n, struct blob *b)
     return true;
 }
 
-static void write_ping(struct gossip *g, struct stream *s)
-{
-    struct str ip = str_of((const char *)g->self->addr.ip, g->self->addr.ip_bytes);
-    const struct node *n = g->probe.node;
-    ASSERT(n != NULL); /* the stream ends with the probe */
-    struct msg_ping ping = { .node = node_name(n),
-                             .seq = (uint32_t)s->tag,
-                             .source_addr = ip,
-                             .source_port = g->self->addr.port,
-                             .source_node = g->config.name };
-    msg_ping_encode(new_message(g), &ping);
-    write_plain(g, s, buf_view(&g->message));
-}
-
 void exchange_opened(struct gossip *g, uint64_t id)
 {
     struct stream *s = map64_get(&g->streams, id);
@@ -396,7 +377,8 @@ void exchange_opened(struct gossip *g, uint64_t id)
         need_state(g, s);
         break;
     case STREAM_PING:
-        write_ping(g, s);
+        ASSERT(g->probe.stream == id); /* the stream ends with the probe */
+        write_plain(g, s, probe_ping_message(g, node_name(g->probe.node), (uint32_t)s->tag));
         break;
     case STREAM_USER: {
         struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
@@ -410,11 +392,6 @@ void exchange_opened(struct gossip *g, uint64_t id)
 
 /* ---- reading ------------------------------------------------------------------------------------------------------------ */
 
-static bool same_host(struct gossip_addr a, struct gossip_addr b)
-{
-    return a.ip_bytes == b.ip_bytes && memcmp(a.ip, b.ip, a.ip_bytes) == 0;
-}
-
 /* Of the streams that have not said what they want, the oldest one of the host that has most: silence holds no place that
  * somebody else has a use for. NULL: there is none. */
 static struct stream *who_gives_way(struct gossip *g)
@@ -427,7 +404,7 @@ static struct stream *who_gives_way(struct gossip *g)
         if (s->role != STREAM_ACCEPTED || s->phase != STREAM_READING || s->reader.inflating)
             continue;
         for (size_t k = 0; (other = map64_next(&g->streams, &k)) != NULL;)
-            same += other->role == STREAM_ACCEPTED && same_host(other->addr, s->addr);
+            same += other->role == STREAM_ACCEPTED && gossip_addr_same_host(other->addr, s->addr);
         if (same > most || (same == most && s->id < best->id)) {
             most = same;
             best = s;
@@ -440,14 +417,11 @@ void exchange_accepted(struct gossip *g, uint64_t id, struct gossip_addr from)
 {
     ASSERT(id % 2 == 0);
     struct stream *old = g->streams_accepted >= GOSSIP_STREAMS_MAX ? who_gives_way(g) : NULL;
-    if (old) {
-        counter_add(&g->stats->streams_refused, 1);
-        fail(g, old, STR("too many streams"));
-    }
+    if (old)
+        refuse(g, old, STR("too many streams"));
     if (g->streams_accepted >= GOSSIP_STREAMS_MAX || map64_get(&g->streams, id)) {
         counter_add(&g->stats->streams_refused, 1);
-        struct gossip_effect *e = effect_add(g, GOSSIP_ABORT);
-        e->stream = id;
+        effect_add(g, GOSSIP_ABORT)->stream = id;
         return;
     }
     (void)stream_new(g, id, STREAM_ACCEPTED, from);
@@ -554,8 +528,7 @@ static void read_on(struct gossip *g, struct stream *s)
     g->stream_bytes += held(s);
     g->stream_bytes -= before;
     if (g->stream_bytes > GOSSIP_STREAMS_BYTES_MAX) { /* E3: a little can become a lot */
-        counter_add(&g->stats->streams_refused, 1);
-        fail(g, s, STR("too many bytes in all streams"));
+        refuse(g, s, STR("too many bytes in all streams"));
         return;
     }
     switch (result) {
@@ -599,8 +572,7 @@ void exchange_bytes(struct gossip *g, uint64_t id, struct str bytes)
         return;
     }
     if (g->stream_bytes + bytes.n > GOSSIP_STREAMS_BYTES_MAX) {
-        counter_add(&g->stats->streams_refused, 1);
-        fail(g, s, STR("too many bytes in all streams"));
+        refuse(g, s, STR("too many bytes in all streams"));
         return;
     }
     buf_str(&s->reader.raw, bytes);

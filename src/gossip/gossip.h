@@ -25,6 +25,7 @@
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/str.h"
+#include "http/ip.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -49,6 +50,9 @@ struct gossip_addr {
 #define GOSSIP_ADDR_TEXT_MAX 64 /* "[v6]:port" and its NUL */
 
 bool gossip_addr_eq(struct gossip_addr a, struct gossip_addr b);
+bool gossip_addr_same_host(struct gossip_addr a, struct gossip_addr b);
+struct gossip_addr gossip_addr_of(struct ip ip, uint16_t port);
+struct ip gossip_addr_ip(struct gossip_addr a);
 struct gossip_addr gossip_addr_v4(uint32_t ip_host_order, uint16_t port);
 /* "1.2.3.4:9094", "[::1]:9094": a literal IP and a port. IPv4 and v4-mapped forms give 4 bytes. */
 MUST_CHECK bool gossip_addr_parse(struct str text, struct gossip_addr *addr);

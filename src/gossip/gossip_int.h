@@ -42,6 +42,17 @@ static inline void gtimer_in(struct timer_heap *h, struct gtimer *t, mono_ms now
     timer_arm(h, &t->entry, mono_add(now, ms < 0 ? 0 : ms));
 }
 
+/* A ration: `most` at once, and one more each every_ms. *full_at is when all of it would be there again; zeroed, it is. */
+static inline bool ration_take(mono_ms *full_at, mono_ms now, int64_t every_ms, size_t most)
+{
+    ASSERT(most > 0);
+    mono_ms from = mono_before(*full_at, now) ? now : *full_at;
+    if (from.ms - now.ms > every_ms * (int64_t)(most - 1))
+        return false;
+    *full_at = mono_add(from, every_ms);
+    return true;
+}
+
 /* ---- nodes ------------------------------------------------------------------------------------------------------- */
 
 struct suspicion {
@@ -50,8 +61,7 @@ struct suspicion {
     mono_ms start;
     int64_t min_ms, max_ms;
     unsigned k, n;        /* confirmations expected, had */
-    uint64_t from[SUSPICION_MULT]; /* hashes of the accusers' names, the first one included */
-    unsigned from_count;
+    uint64_t from[SUSPICION_MULT]; /* n + 1 hashes of the accusers' names: the first one is no confirmation */
 };
 
 /* A member that is said to have left, and then to live elsewhere, while its old address is asked (strangers.c). */
@@ -100,6 +110,10 @@ static inline struct str node_meta(const struct node *n)
 {
     return str_of(n->meta ? n->meta : "", n->meta_bytes);
 }
+static inline struct str node_ip(const struct node *n)
+{
+    return str_of((const char *)n->addr.ip, n->addr.ip_bytes);
+}
 static inline bool node_is_member(const struct node *n)
 {
     return n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT;
@@ -126,7 +140,6 @@ struct probe {
 
 struct relay { /* an indirect ping that we make for another */
     struct gtimer timer;
-    struct relay *next;
     uint32_t seq, their_seq;
     bool nack, piggyback;
     struct gossip_addr to;
@@ -146,8 +159,7 @@ struct strangers {
     struct map64 moves;       /* struct move, by the number of its ping */
     size_t next;
     struct gtimer timer;
-    double words; /* names that may be taken at their word now */
-    mono_ms words_at;
+    mono_ms words; /* the ration of names that are taken at their word */
 };
 
 /* ---- streams ------------------------------------------------------------------------------------------------------ */
@@ -214,7 +226,7 @@ struct gossip {
     size_t nodes_count, nodes_capacity, members_count;
     struct map by_name;
     struct node *self;
-    uint32_t seq, incarnation;
+    uint32_t seq;
     unsigned health;
     unsigned gossip_nodes;
 
@@ -226,8 +238,7 @@ struct gossip {
     struct gtimer gossip_timer, push_pull_timer, prune_timer, leave_timer;
     mono_ms gossip_beat; /* one of the moments to gossip at; the others are whole intervals away */
     struct probe probe;
-    struct relay *relays;
-    size_t relays_count;
+    struct map64 relays; /* by the number of our ping */
     struct strangers strangers;
     bool believing; /* the list in hand is taken whole: W4 */
 
@@ -242,8 +253,7 @@ struct gossip {
     unsigned logs;    /* lines of the step */
     bool sliced;      /* the step has read a slice of one stream: others wait for the next */
     struct gossip_addr packet_from;
-    double stranger_tokens, heal_tokens;
-    mono_ms stranger_at, heal_at;
+    mono_ms stranger_replies, heals; /* rations */
 
     struct packet_scratch scratch;
     struct packet_parts parts;
@@ -290,6 +300,7 @@ int64_t suspicion_remaining_ms(unsigned n, unsigned k, int64_t elapsed_ms, int64
 
 /* probe.c */
 void probe_start(struct gossip *g);
+struct str probe_ping_message(struct gossip *g, struct str node, uint32_t seq); /* ours, in g->message */
 void probe_ping(struct gossip *g, const struct msg_ping *m);
 void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m);
 void probe_ack(struct gossip *g, const struct msg_ack *m);
@@ -314,16 +325,14 @@ void spread_start(struct gossip *g);
 void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagram);
 /* A message by packet, with what the queues have piggybacked if there is room. */
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback);
-/* `plain` as a packet to a node, CRC if it reads that. */
 void spread_send_parts(struct gossip *g, struct gossip_addr to, bool crc); /* g->parts, and nothing of the queues */
 void spread_broadcast(struct gossip *g, struct str key, struct str data, bool relay);
 void spread_direct(struct gossip *g, struct str name, struct str key, struct str data);
 void spread_user(struct gossip *g, struct gossip_addr from, struct str payload); /* a Part arrived */
-void spread_gossip(struct gossip *g);
 void spread_arm(struct gossip *g); /* after a step: the next gossip, if anything is queued */
 void spread_full_state(struct gossip *g, struct gossip_addr from, struct str state);
 void spread_deinit(struct gossip *g);
-/* May something be sent to an address that no member has? Takes a token. */
+/* May something be sent to an address that no member has? It counts. */
 bool spread_stranger(struct gossip *g);
 
 /* exchange.c */
@@ -338,14 +347,8 @@ void exchange_bytes(struct gossip *g, uint64_t id, struct str bytes);
 void exchange_eof(struct gossip *g, uint64_t id);
 void exchange_closed(struct gossip *g, uint64_t id, struct str why);
 void exchange_refused(struct gossip *g, uint64_t id, struct str why);
-
-/* ---- user_state.c --------------------------------------------------------------------------------------------------- */
-
-/* The answer to a push/pull: our FullState, where a part has the same records as theirs without its data. Between nodes that
- * agree, which is nearly always, only one of the two states travels. */
-void full_state_answer(struct buf *out, struct str own, struct str theirs, uint64_t seed);
 void exchange_state(struct gossip *g, uint64_t tag, struct str state);
-/* Opens a TCP ping to the probed node; 0: too many streams. */
+/* Opens a TCP ping to the probed node; returns its stream, which exchange_abort() ends without a result. */
 uint64_t exchange_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline);
 void exchange_abort(struct gossip *g, uint64_t id);
 bool exchange_user(struct gossip *g, struct node *n, struct blob *b);
@@ -359,6 +362,11 @@ void outbox_put(struct gossip *g, struct node *n, struct blob *b); /* retains */
 void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int64_t ms);
 size_t outbox_backlog(const struct node *n);
 void outbox_drop(struct gossip *g, struct node *n);
+
+/* user_state.c */
+/* The answer to a push/pull: our FullState, where a part has the same records as theirs without its data. Between nodes that
+ * agree, which is nearly always, only one of the two states travels. */
+void full_state_answer(struct buf *out, struct str own, struct str theirs, uint64_t seed);
 
 /* stats.c */
 struct counter *stats_by_key(struct metric_vec *v, struct str key);

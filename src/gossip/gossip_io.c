@@ -302,10 +302,8 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
     struct gossip_addr found[PEER_ADDRS_MAX];
     size_t n = 0;
     bool ok = err == NULL || err->code == ERR_NONE;
-    for (; ok && n < count && n < PEER_ADDRS_MAX; n++) {
-        found[n] = (struct gossip_addr){ .ip_bytes = addrs[n].ip.n, .port = addrs[n].port };
-        memcpy(found[n].ip, addrs[n].ip.b, addrs[n].ip.n);
-    }
+    for (; ok && n < count && n < PEER_ADDRS_MAX; n++)
+        found[n] = gossip_addr_of(addrs[n].ip, addrs[n].port);
     struct str why = ok ? STR_EMPTY : err_text(err);
     mem_free(map64_remove(&io->lookups, tag));
     if (join) {
@@ -500,19 +498,9 @@ static bool read_bind(struct gossip_io *io, struct str text, struct gossip_addr 
                  (int)(host.n < 60 ? host.n : 60), host.p);
         return true;
     }
-    if (ip_is_unspecified(&ip))
-        return true;
-    ip = ip_unmap(&ip);
-    bind->ip_bytes = ip.n;
-    memcpy(bind->ip, ip.b, ip.n);
+    if (!ip_is_unspecified(&ip))
+        *bind = gossip_addr_of(ip_unmap(&ip), bind->port);
     return true;
-}
-
-static struct ip ip_of(struct gossip_addr a)
-{
-    struct ip ip = { .n = a.ip_bytes };
-    memcpy(ip.b, a.ip, a.ip_bytes);
-    return ip;
 }
 
 /* ":9094", "[]:9094": a variable for the host was empty; only the port is given. */
@@ -531,7 +519,7 @@ static bool port_alone(struct str text, uint16_t *port)
  * if allowed, a public one. */
 static bool choose_advertise(const struct gossip_io_options *o, struct gossip_addr bound, struct gossip_addr *out, struct err *err)
 {
-    struct ip ip = ip_of(bound);
+    struct ip ip = gossip_addr_ip(bound);
     uint16_t port = 0;
     if (o->advertise.n > 0 && !port_alone(o->advertise, &port))
         return gossip_addr_parse(o->advertise, out) || err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(o->advertise));
@@ -544,15 +532,14 @@ static bool choose_advertise(const struct gossip_io_options *o, struct gossip_ad
         return err_set(err, ERR_UNAVAILABLE,
                        "couldn't deduce an advertise address: no private IP found, explicit advertise addr not provided "
                        "(--cluster.advertise-address=IP:PORT names one, --cluster.listen-address= is for an instance without a cluster)");
-    *out = (struct gossip_addr){ .ip_bytes = ip.n, .port = bound.port };
-    memcpy(out->ip, ip.b, ip.n);
+    *out = gossip_addr_of(ip, bound.port);
     return true;
 }
 
 /* Others would be told an address at which they find themselves. */
 static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_options *o)
 {
-    struct ip own = ip_of(io->advertised);
+    struct ip own = gossip_addr_ip(io->advertised);
     if (!ip_is_loopback(&own) && !ip_is_unspecified(&own))
         return;
     for (size_t i = 0; i < o->peers_count; i++) {

@@ -126,11 +126,7 @@ static void set_state(struct gossip *g, struct node *n, enum gossip_state state)
     bool was = node_is_member(n);
     n->state = (uint8_t)state;
     n->changed = g->now;
-    bool is = node_is_member(n);
-    if (is && !was)
-        g->members_count++;
-    if (was && !is)
-        g->members_count--;
+    g->members_count = g->members_count + node_is_member(n) - was;
     gauge_set(&g->stats->members, (double)g->members_count);
 }
 
@@ -149,7 +145,7 @@ static void broadcast_alive(struct gossip *g, const struct node *n)
 {
     struct msg_alive m = {
         .node = node_name(n),
-        .addr = str_of((const char *)n->addr.ip, n->addr.ip_bytes),
+        .addr = node_ip(n),
         .port = n->addr.port,
         .meta = node_meta(n),
         .incarnation = n->incarnation,
@@ -175,10 +171,8 @@ void health_add(struct gossip *g, int delta)
 /* Only a later incarnation than the one accused is believed. */
 static void refute(struct gossip *g, uint32_t accused)
 {
-    uint32_t inc = ++g->incarnation;
-    if (accused >= inc)
-        inc = g->incarnation = accused + 1;
-    g->self->incarnation = inc;
+    ASSERT(accused >= g->self->incarnation); /* what is older needs no answer */
+    g->self->incarnation = accused + 1;
     health_add(g, 1);
     broadcast_alive(g, g->self);
 }
@@ -232,19 +226,19 @@ static void alive_store(struct gossip *g, struct node *n, const struct msg_alive
     enum gossip_state before = (enum gossip_state)n->state;
     bool known = n->incarnation != 0; /* a new node was put in with 0 */
     bool meta_changed = !str_eq(node_meta(n), m->meta);
-    bool addr_changed = !gossip_addr_eq(n->addr, addr);
+    ASSERT(before == GOSSIP_GONE || gossip_addr_eq(n->addr, addr)); /* only who has left can move */
     memcpy(n->vsn, m->vsn.p, VSN_BYTES);
     n->incarnation = m->incarnation;
     n->addr = addr;
     n->ended = false;
-    if (meta_changed || n->meta == NULL)
+    if (meta_changed)
         set_meta(g, n, m->meta);
     if (before != GOSSIP_ALIVE)
         set_state(g, n, GOSSIP_ALIVE);
     broadcast_alive(g, n);
     if (before == GOSSIP_DEAD || before == GOSSIP_GONE)
         emit(g, GOSSIP_MEMBER_JOINED, n);
-    else if (meta_changed || addr_changed)
+    else if (meta_changed)
         emit(g, GOSSIP_MEMBER_UPDATED, n);
     if (known && (before == GOSSIP_DEAD || before == GOSSIP_SUSPECT))
         exchange_heal(g, n);
@@ -253,8 +247,8 @@ static void alive_store(struct gossip *g, struct node *n, const struct msg_alive
 void members_alive(struct gossip *g, const struct msg_alive *m)
 {
     struct gossip_addr addr;
-    struct node *n = name_ok(m->node) ? node_find(g, m->node) : NULL;
-    bool is_self = n != NULL && n == g->self;
+    struct node *n = node_find(g, m->node);
+    bool is_self = n == g->self;
     if (is_self && g->leaving)
         return;
     if (!name_ok(m->node) || !vsn_ok(m->vsn) || m->meta.n > GOSSIP_META_BYTES_MAX ||
@@ -300,7 +294,7 @@ void members_start(struct gossip *g)
     struct node *n = node_add(g, g->config.name);
     g->self = n;
     n->addr = g->config.advertise;
-    n->incarnation = ++g->incarnation;
+    n->incarnation = 1;
     memcpy(n->vsn, vsn_own, VSN_BYTES);
     set_meta(g, n, g->config.meta);
     count_alive(g, node_name(n));
@@ -344,12 +338,11 @@ static bool suspicion_confirm(struct gossip *g, struct suspicion *s, struct str 
     uint64_t who = str_hash(from, g->hash_seed);
     if (s->n >= s->k)
         return false;
-    for (unsigned i = 0; i < s->from_count; i++)
+    for (unsigned i = 0; i <= s->n; i++)
         if (s->from[i] == who)
             return false;
-    ASSERT(s->from_count < ARRAY_LEN(s->from));
-    s->from[s->from_count++] = who;
-    s->n++;
+    ASSERT(s->k < ARRAY_LEN(s->from));
+    s->from[++s->n] = who;
     int64_t left = suspicion_remaining_ms(s->n, s->k, g->now.ms - s->start.ms, s->min_ms, s->max_ms);
     gtimer_in(&g->timers, &s->timer, g->now, left);
     return true;
@@ -366,7 +359,7 @@ static void suspicion_start(struct gossip *g, struct node *n, struct str from)
         s->k = 0;
     s->min_ms = suspicion_timeout_ms(g->nodes_count, g->config.probe_interval_ms);
     s->max_ms = SUSPICION_MAX_MULT * s->min_ms;
-    s->from[s->from_count++] = str_hash(from, g->hash_seed);
+    s->from[0] = str_hash(from, g->hash_seed);
     gtimer_in(&g->timers, &s->timer, g->now, s->k == 0 ? s->min_ms : s->max_ms);
     node_extra(n)->suspicion = s;
 }
@@ -400,16 +393,15 @@ void members_dead(struct gossip *g, const struct msg_accuse *m)
     struct node *n = node_find(g, m->node);
     if (!n || m->incarnation < n->incarnation || m->from.n > GOSSIP_NAME_BYTES_MAX || is_far_ahead(n, m->incarnation))
         return;
-    struct msg_accuse copy = { .node = node_name(n), .from = m->from, .incarnation = m->incarnation };
     bool said_itself = str_eq(node_name(n), m->from);
-    suspicion_drop(g, n); /* m->from may not point into it: it holds hashes */
+    suspicion_drop(g, n);
     if (!node_is_member(n))
         return;
     if (n == g->self && !g->leaving) {
         refute(g, m->incarnation);
         return;
     }
-    broadcast_accusation(g, MSG_DEAD, &copy, n == g->self);
+    broadcast_accusation(g, MSG_DEAD, m, n == g->self);
     n->incarnation = m->incarnation;
     set_state(g, n, said_itself ? GOSSIP_GONE : GOSSIP_DEAD);
     outbox_drop(g, n);
@@ -477,6 +469,18 @@ static void range_add(struct vsn_range r[2], const uint8_t *vsn, bool alive)
     }
 }
 
+/* Cuts a record off the node list of a push/pull. False at its end. */
+static bool next_node(struct str *nodes, struct msg_node *m)
+{
+    size_t used;
+    if (nodes->n == 0)
+        return false;
+    enum msg_result result = msg_node_decode(*nodes, m, &used);
+    ASSERT(result == MSG_OK); /* S1 of the stream's reader, which has decoded each of them */
+    *nodes = str_from(*nodes, used);
+    return true;
+}
+
 /* memberlist's verifyProtocol, in one walk: what everybody speaks must lie within what every living node understands. Node
  * records without Vsn count as version 0, and fail it. */
 bool members_compatible(struct gossip *g, struct str nodes, const char **why)
@@ -484,9 +488,8 @@ bool members_compatible(struct gossip *g, struct str nodes, const char **why)
     static const uint8_t none[VSN_BYTES] = { 0 };
     struct vsn_range r[2] = { { 0, 255, 255, 0 }, { 0, 255, 255, 0 } };
     struct msg_node m;
-    size_t used;
-    for (struct str rest = nodes; rest.n > 0; rest = str_from(rest, used)) {
-        if (msg_node_decode(rest, &m, &used) != MSG_OK || (m.vsn.n != 0 && m.vsn.n < VSN_BYTES)) {
+    while (next_node(&nodes, &m)) {
+        if (m.vsn.n != 0 && m.vsn.n < VSN_BYTES) {
             *why = "node record without a whole protocol version";
             return false;
         }
@@ -504,10 +507,7 @@ bool members_compatible(struct gossip *g, struct str nodes, const char **why)
 void members_merge(struct gossip *g, struct str nodes)
 {
     struct msg_node m;
-    size_t used;
-    for (struct str rest = nodes; rest.n > 0; rest = str_from(rest, used)) {
-        if (msg_node_decode(rest, &m, &used) != MSG_OK)
-            return;
+    while (next_node(&nodes, &m)) {
         if (m.state == GOSSIP_ALIVE) {
             struct msg_alive alive = { .node = m.name, .addr = m.addr, .meta = m.meta, .vsn = m.vsn,
                                        .incarnation = m.incarnation, .port = m.port };
@@ -528,7 +528,7 @@ void members_encode(struct gossip *g, struct buf *out)
         const struct node *n = g->nodes[i];
         struct msg_node m = {
             .name = node_name(n),
-            .addr = str_of((const char *)n->addr.ip, n->addr.ip_bytes),
+            .addr = node_ip(n),
             .port = n->addr.port,
             .meta = node_meta(n),
             .incarnation = n->incarnation,
@@ -539,7 +539,7 @@ void members_encode(struct gossip *g, struct buf *out)
     }
 }
 
-/* ---- reaping and choosing (9.6, 9.9) --------------------------------------------------------------------------------------------- */
+/* ---- reaping and choosing --------------------------------------------------------------------------------------------- */
 
 void members_reap(struct gossip *g)
 {

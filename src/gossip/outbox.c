@@ -8,12 +8,16 @@
  * There is no retry: a failed message is repaired by push/pull, as upstream. */
 #include "gossip/gossip_int.h"
 
+static void count_dropped(struct gossip *g, struct str key)
+{
+    counter_add(gossip_key_is_own(key) ? &g->stats->outbox_dropped : stats_by_key(g->stats->oversized_dropped, key), 1);
+}
+
 struct blob *blob_new(struct gossip *g, struct str key, struct str data)
 {
-    bool own = gossip_key_is_own(key);
     size_t n = key.n + data.n;
     if (n > GOSSIP_STATE_BYTES_MAX || g->blob_bytes + n > GOSSIP_OUTBOX_BYTES_MAX) {
-        counter_add(own ? &g->stats->outbox_dropped : stats_by_key(g->stats->oversized_dropped, key), 1);
+        count_dropped(g, key);
         return NULL;
     }
     struct buf part = { 0 }, plain = { 0 };
@@ -48,17 +52,21 @@ size_t outbox_backlog(const struct node *n)
     return n->extra ? n->extra->outbox.count + n->extra->outbox.streams : 0;
 }
 
+static void drop_first(struct gossip *g, struct outbox *o)
+{
+    blob_release(g, o->ring[o->head]);
+    o->head = (o->head + 1) % GOSSIP_OUTBOX_MAX;
+    o->count--;
+}
+
 static void drain(struct gossip *g, struct node *n)
 {
     struct outbox *o = &n->extra->outbox;
     while (o->count > 0 && o->streams < GOSSIP_OUTBOX_STREAMS) {
-        struct blob *b = o->ring[o->head];
-        if (!exchange_user(g, n, b))
+        if (!exchange_user(g, n, o->ring[o->head]))
             return; /* too many streams; the next one that ends comes back here */
-        o->head = (o->head + 1) % GOSSIP_OUTBOX_MAX;
-        o->count--;
         o->streams++;
-        blob_release(g, b);
+        drop_first(g, o);
     }
 }
 
@@ -66,9 +74,7 @@ void outbox_put(struct gossip *g, struct node *n, struct blob *b)
 {
     struct outbox *o = &node_extra(n)->outbox;
     if (o->count == GOSSIP_OUTBOX_MAX) {
-        counter_add(gossip_key_is_own(b->key) ? &g->stats->outbox_dropped
-                                              : stats_by_key(g->stats->oversized_dropped, b->key),
-                    1);
+        count_dropped(g, b->key);
         return;
     }
     if (!o->ring)
@@ -100,12 +106,8 @@ void outbox_drop(struct gossip *g, struct node *n)
     if (!n->extra)
         return;
     struct outbox *o = &n->extra->outbox;
-    while (o->count > 0) {
-        blob_release(g, o->ring[o->head]);
-        o->head = (o->head + 1) % GOSSIP_OUTBOX_MAX;
-        o->count--;
-    }
+    while (o->count > 0)
+        drop_first(g, o);
     mem_free(o->ring);
     o->ring = NULL;
-    o->head = 0;
 }

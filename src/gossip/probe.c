@@ -15,27 +15,23 @@ static void direct_over(struct gossip *g, struct gtimer *t);
 static void round_over(struct gossip *g, struct gtimer *t);
 static void probe_next(struct gossip *g);
 
-static struct str own_ip(const struct gossip *g)
+struct str probe_ping_message(struct gossip *g, struct str node, uint32_t seq)
 {
-    return str_of((const char *)g->self->addr.ip, g->self->addr.ip_bytes);
-}
-
-static struct msg_ping ping_to(const struct gossip *g, struct str node, uint32_t seq)
-{
-    return (struct msg_ping){ .node = node,
-                              .seq = seq,
-                              .source_addr = own_ip(g),
-                              .source_port = g->self->addr.port,
-                              .source_node = g->config.name };
+    struct msg_ping ping = { .node = node,
+                             .seq = seq,
+                             .source_addr = node_ip(g->self),
+                             .source_port = g->self->addr.port,
+                             .source_node = g->config.name };
+    msg_ping_encode(new_message(g), &ping);
+    return buf_view(&g->message);
 }
 
 void probe_deinit(struct gossip *g)
 {
-    while (g->relays) {
-        struct relay *r = g->relays;
-        g->relays = r->next;
+    struct relay *r;
+    for (size_t at = 0; (r = map64_next(&g->relays, &at)) != NULL;)
         mem_free(r);
-    }
+    map64_deinit(&g->relays);
 }
 
 static void tick(struct gossip *g, struct gtimer *t)
@@ -43,7 +39,7 @@ static void tick(struct gossip *g, struct gtimer *t)
     /* On a fixed beat; beats that a late step missed are not made up for. */
     int64_t interval = g->config.probe_interval_ms;
     int64_t late = g->now.ms - t->entry.deadline.ms;
-    timer_arm(&g->timers, &t->entry, mono_add(t->entry.deadline, interval * (1 + (late > 0 ? late / interval : 0))));
+    timer_arm(&g->timers, &t->entry, mono_add(t->entry.deadline, interval * (1 + late / interval)));
     if (g->probe.phase != PROBE_IDLE)
         g->probe.tick_missed = true; /* B2 */
     else
@@ -82,12 +78,11 @@ static void succeed(struct gossip *g)
 }
 
 /* A suspect is told of the suspicion in the same packet, so that it can refute at once. */
-static void ping_suspect(struct gossip *g, const struct node *n, const struct msg_ping *ping)
+static void ping_suspect(struct gossip *g, const struct node *n, struct str ping)
 {
     struct msg_accuse suspect = { .node = node_name(n), .from = g->config.name, .incarnation = n->incarnation };
     packet_parts_reset(&g->parts);
-    msg_ping_encode(new_message(g), ping);
-    packet_parts_add(&g->parts, -1, buf_view(&g->message));
+    packet_parts_add(&g->parts, -1, ping);
     msg_accuse_encode(new_message(g), MSG_SUSPECT, &suspect);
     packet_parts_add(&g->parts, -1, buf_view(&g->message));
     spread_send_parts(g, n->addr, n->vsn[1] >= 5);
@@ -108,13 +103,11 @@ static void probe_node(struct gossip *g, struct node *n)
     int64_t wait = g->config.probe_timeout_ms < round_ms ? g->config.probe_timeout_ms : round_ms;
     gtimer_in(&g->timers, &p->timer, g->now, wait);
 
-    struct msg_ping ping = ping_to(g, node_name(n), p->seq);
-    if (n->state == GOSSIP_ALIVE) {
-        msg_ping_encode(new_message(g), &ping);
-        spread_send(g, n->addr, buf_view(&g->message), true);
-    } else {
-        ping_suspect(g, n, &ping);
-    }
+    struct str ping = probe_ping_message(g, node_name(n), p->seq);
+    if (n->state == GOSSIP_ALIVE)
+        spread_send(g, n->addr, ping, true);
+    else
+        ping_suspect(g, n, ping);
 }
 
 static void probe_next(struct gossip *g)
@@ -152,11 +145,11 @@ static void direct_over(struct gossip *g, struct gtimer *t)
     for (size_t i = 0; i < count; i++) {
         struct msg_indirect_ping m = {
             .node = node_name(n),
-            .target = str_of((const char *)n->addr.ip, n->addr.ip_bytes),
+            .target = node_ip(n),
             .port = n->addr.port,
             .seq = p->seq,
             .nack = peers[i]->vsn[1] >= 4,
-            .source_addr = own_ip(g),
+            .source_addr = node_ip(g->self),
             .source_port = g->self->addr.port,
             .source_node = g->config.name,
         };
@@ -183,10 +176,8 @@ static void round_over(struct gossip *g, struct gtimer *t)
         succeed(g);
         return;
     }
-    if (p->nacks_expected > 0)
-        health_add(g, p->nacks < p->nacks_expected ? (int)(p->nacks_expected - p->nacks) : 0);
-    else
-        health_add(g, 1);
+    ASSERT(p->nacks <= p->nacks_expected);
+    health_add(g, p->nacks_expected > 0 ? (int)(p->nacks_expected - p->nacks) : 1);
     effect_log(g, LOG_INFO, "Suspect %.*s has failed, no acks received", STR_ARG(node_name(n)));
     struct msg_accuse suspect = { .node = node_name(n), .from = g->config.name, .incarnation = n->incarnation };
     members_suspect(g, &suspect);
@@ -196,8 +187,7 @@ static void round_over(struct gossip *g, struct gtimer *t)
 void probe_tcp_result(struct gossip *g, uint64_t stream, bool acked)
 {
     struct probe *p = &g->probe;
-    if (p->phase != PROBE_INDIRECT || p->stream != stream)
-        return;
+    ASSERT(p->phase == PROBE_INDIRECT && p->stream == stream); /* the stream ends with the probe */
     p->stream = 0;
     p->tcp_acked = acked; /* counts at the end of the round: a UDP ack is still better news */
 }
@@ -208,7 +198,6 @@ void probe_packet_failed(struct gossip *g, struct gossip_addr to)
     if (p->phase != PROBE_DIRECT || !gossip_addr_eq(p->node->addr, to))
         return;
     p->health_kept = true;
-    timer_disarm(&g->timers, &p->timer.entry);
     direct_over(g, &p->timer);
 }
 
@@ -225,20 +214,14 @@ static void observe_ping(struct gossip *g, const struct node *n)
 uint32_t probe_stranger(struct gossip *g, struct str name, struct gossip_addr to)
 {
     uint32_t seq = (uint32_t)rng_u64(&g->rng) | 1; /* not to be guessed: only who is there knows it */
-    struct msg_ping ping = ping_to(g, name, seq);
-    msg_ping_encode(new_message(g), &ping);
-    spread_send(g, to, buf_view(&g->message), false);
+    spread_send(g, to, probe_ping_message(g, name, seq), false);
     return seq;
 }
 
 static void relay_free(struct gossip *g, struct relay *r)
 {
-    struct relay **at = &g->relays;
-    while (*at != r)
-        at = &(*at)->next;
-    *at = r->next;
+    map64_remove(&g->relays, r->seq);
     timer_disarm(&g->timers, &r->timer.entry);
-    g->relays_count--;
     mem_free(r);
 }
 
@@ -253,17 +236,13 @@ void probe_ack(struct gossip *g, const struct msg_ack *m)
     }
     if (strangers_ack(g, m->seq))
         return;
-    for (struct relay *r = g->relays; r; r = r->next) {
-        if (r->seq != m->seq)
-            continue;
-        struct msg_ack ack = { .seq = r->their_seq, .payload_nil = true };
-        struct gossip_addr to = r->to;
-        bool piggyback = r->piggyback;
-        relay_free(g, r);
-        msg_ack_encode(new_message(g), &ack);
-        spread_send(g, to, buf_view(&g->message), piggyback);
+    struct relay *r = map64_get(&g->relays, m->seq);
+    if (!r)
         return;
-    }
+    struct msg_ack ack = { .seq = r->their_seq, .payload_nil = true };
+    msg_ack_encode(new_message(g), &ack);
+    spread_send(g, r->to, buf_view(&g->message), r->piggyback);
+    relay_free(g, r);
 }
 
 void probe_nack(struct gossip *g, const struct msg_nack *m)
@@ -287,9 +266,7 @@ static bool reply_to(struct gossip *g, struct str addr, uint16_t port, struct go
         return true;
     if (!msg_addr(addr, port, 0, to))
         return false;
-    if (to->ip_bytes == g->packet_from.ip_bytes && memcmp(to->ip, g->packet_from.ip, to->ip_bytes) == 0)
-        return true;
-    if (node_by_addr(g, *to))
+    if (gossip_addr_same_host(*to, g->packet_from) || node_by_addr(g, *to))
         return true;
     *piggyback = false;
     return spread_stranger(g);
@@ -311,21 +288,19 @@ void probe_ping(struct gossip *g, const struct msg_ping *m)
 static void relay_over(struct gossip *g, struct gtimer *t)
 {
     struct relay *r = container_of(t, struct relay, timer);
-    struct msg_nack nack = { .seq = r->their_seq };
-    struct gossip_addr to = r->to;
-    bool wanted = r->nack, piggyback = r->piggyback;
+    if (r->nack) {
+        struct msg_nack nack = { .seq = r->their_seq };
+        msg_nack_encode(new_message(g), &nack);
+        spread_send(g, r->to, buf_view(&g->message), r->piggyback);
+    }
     relay_free(g, r);
-    if (!wanted)
-        return;
-    msg_nack_encode(new_message(g), &nack);
-    spread_send(g, to, buf_view(&g->message), piggyback);
 }
 
 void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m)
 {
     struct gossip_addr to, target;
     bool piggyback;
-    if (g->relays_count >= GOSSIP_RELAYS_MAX || m->node.n > GOSSIP_NAME_BYTES_MAX ||
+    if (g->relays.count >= GOSSIP_RELAYS_MAX || m->node.n > GOSSIP_NAME_BYTES_MAX ||
         !reply_to(g, m->source_addr, m->source_port, &to, &piggyback) ||
         !msg_addr(m->target, m->port, g->config.advertise.port, &target))
         return;
@@ -339,11 +314,7 @@ void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m)
     r->piggyback = piggyback;
     r->to = to;
     r->timer.fire = relay_over;
-    r->next = g->relays;
-    g->relays = r;
-    g->relays_count++;
+    map64_put(&g->relays, r->seq, r);
     gtimer_in(&g->timers, &r->timer, g->now, g->config.probe_timeout_ms);
-    struct msg_ping ping = ping_to(g, m->node, r->seq);
-    msg_ping_encode(new_message(g), &ping);
-    spread_send(g, target, buf_view(&g->message), known);
+    spread_send(g, target, probe_ping_message(g, m->node, r->seq), known);
 }

@@ -118,15 +118,7 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
 
 bool spread_stranger(struct gossip *g)
 {
-    double earned = (double)(g->now.ms - g->stranger_at.ms) * GOSSIP_STRANGERS_PER_S / 1000.0;
-    g->stranger_at = g->now;
-    g->stranger_tokens += earned;
-    if (g->stranger_tokens > GOSSIP_STRANGERS_PER_S)
-        g->stranger_tokens = GOSSIP_STRANGERS_PER_S;
-    if (g->stranger_tokens < 1.0)
-        return false;
-    g->stranger_tokens -= 1.0;
-    return true;
+    return ration_take(&g->stranger_replies, g->now, 1000 / GOSSIP_STRANGERS_PER_S, GOSSIP_STRANGERS_PER_S);
 }
 
 /* ---- sending -------------------------------------------------------------------------------------------------------------- */
@@ -180,9 +172,7 @@ static void gather(struct gossip *g, size_t limit)
 {
     size_t used = queue_fill(&g->membership, limit, PART_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count,
                              transmit_limit(RETRANSMIT_MULT, g->nodes_count), take_membership, g);
-    size_t left = limit > used ? limit - used : 0;
-    if (left > USER_OVERHEAD)
-        queue_fill(&g->user, left, USER_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count, user_limit(g), take_user, g);
+    queue_fill(&g->user, limit - used, USER_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count, user_limit(g), take_user, g);
 }
 
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback)
@@ -202,7 +192,7 @@ static bool gossip_target(const struct gossip *g, const struct node *n, const vo
                                                   g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS));
 }
 
-void spread_gossip(struct gossip *g)
+static void send_queued(struct gossip *g)
 {
     struct node *targets[GOSSIP_DIRECT_MEMBERS];
     if (g->membership.count == 0 && g->user.count == 0)
@@ -287,8 +277,9 @@ static void flush_packets(struct gossip *g, const struct fresh_list *l, struct n
         send_to_all(g, targets, count);
 }
 
-static void send_blob(struct gossip *g, struct str key, struct str data, bool tocsin_only)
+static void send_blob(struct gossip *g, struct str key, struct str data)
 {
+    bool tocsin_only = gossip_key_is_own(key);
     struct blob *b = blob_new(g, key, data);
     if (!b)
         return;
@@ -300,10 +291,10 @@ static void send_blob(struct gossip *g, struct str key, struct str data, bool to
     blob_release(g, b);
 }
 
-/* How much of a list goes by TCP: all of a key that does not fit into a few packets, and what is too long for one. */
-static size_t mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_max)
+/* What of a list goes by TCP: all of a key that does not fit into a few packets, and what is too long for one. */
+static void mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_max)
 {
-    size_t packets_bytes = GOSSIP_DIRECT_PACKETS * (budget(g) - 64), bulk = 0;
+    size_t packets_bytes = GOSSIP_DIRECT_PACKETS * (budget(g) - 64);
     for (size_t i = 0; i < l->count; i++) {
         struct fresh *f = l->items[i];
         size_t total = 0;
@@ -315,9 +306,7 @@ static size_t mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_ma
             gossip_part_encode(new_message(g), f->key, f->data);
             f->bulk = g->message.n > single_max;
         }
-        bulk += f->bulk;
     }
-    return bulk;
 }
 
 /* Upstream's keys: the records of one key one after another, as many as make a Part of the right size. */
@@ -341,7 +330,7 @@ static void flush_bulk_records(struct gossip *g, struct fresh_list *l)
             f->bulk = false;
             /* A rest that upstream would gossip on stays with what went before. */
             if (left == 0 || (g->body.n >= GOSSIP_BULK_BYTES && left > GOSSIP_OVERSIZE_BYTES)) {
-                send_blob(g, key, buf_view(&g->body), false);
+                send_blob(g, key, buf_view(&g->body));
                 buf_reset(&g->body);
             }
         }
@@ -358,12 +347,12 @@ static void flush_bulk_own(struct gossip *g, struct fresh_list *l)
             continue;
         gossip_full_state_add(&g->body, f->key, f->data);
         if (g->body.n >= GOSSIP_BULK_BYTES) {
-            send_blob(g, STR(BATCH_KEY), buf_view(&g->body), true);
+            send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
             buf_reset(&g->body);
         }
     }
     if (g->body.n > 0)
-        send_blob(g, STR(BATCH_KEY), buf_view(&g->body), true);
+        send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
 }
 
 /* Who failed a short time ago may only have paused, or be cut off in one direction. */
@@ -380,10 +369,9 @@ static void flush_own(struct gossip *g)
         if (hears_packets(g, g->nodes[i]))
             targets[count++] = g->nodes[i];
     if (count > 0) {
-        size_t bulk = mark_bulk(g, &g->own, budget(g) - USER_OVERHEAD);
+        mark_bulk(g, &g->own, budget(g) - USER_OVERHEAD);
         flush_packets(g, &g->own, targets, count);
-        if (bulk > 0)
-            flush_bulk_own(g, &g->own);
+        flush_bulk_own(g, &g->own);
     }
     mem_free(targets);
     fresh_clear(&g->own);
@@ -393,7 +381,7 @@ static void flush_records(struct gossip *g)
 {
     struct fresh_list *l = &g->fresh;
     struct node *targets[GOSSIP_DIRECT_MEMBERS];
-    size_t bulk = mark_bulk(g, l, GOSSIP_OVERSIZE_BYTES);
+    mark_bulk(g, l, GOSSIP_OVERSIZE_BYTES);
     size_t count = members_pick(g, GOSSIP_DIRECT_MEMBERS, any_member, NULL, targets);
     if (count > 0)
         flush_packets(g, l, targets, count);
@@ -405,8 +393,7 @@ static void flush_records(struct gossip *g)
         if (count > 0)
             queue_sent(&g->user, item, user_limit(g));
     }
-    if (bulk > 0)
-        flush_bulk_records(g, l);
+    flush_bulk_records(g, l);
     fresh_clear(l);
 }
 
@@ -461,7 +448,7 @@ void spread_broadcast(struct gossip *g, struct str key, struct str data, bool re
                 counter_add(&g->stats->messages_pruned, queue_prune(&g->user, GOSSIP_QUEUE_PRUNE));
             gauge_set(&g->stats->messages_queued, (double)g->user.count);
         } else {
-            send_blob(g, key, data, false);
+            send_blob(g, key, data);
         }
         return;
     }
@@ -502,7 +489,7 @@ static void gossip_tick(struct gossip *g, struct gtimer *t)
 {
     (void)t;
     g->gossip_beat = g->now;
-    spread_gossip(g);
+    send_queued(g);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
@@ -528,8 +515,6 @@ void spread_start(struct gossip *g)
     g->prune_timer.fire = prune_tick;
     gtimer_in(&g->timers, &g->prune_timer, g->now, GOSSIP_PRUNE_MS);
     g->flushed_at = mono_add(g->now, -GOSSIP_FLUSH_GAP_MS);
-    g->stranger_at = g->now;
-    g->stranger_tokens = GOSSIP_STRANGERS_PER_S;
 }
 
 void spread_deinit(struct gossip *g)

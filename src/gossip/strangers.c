@@ -16,17 +16,13 @@
 #define ANSWER_MS        5000
 #define MOVE_PINGS       3 /* one may get lost */
 
-static bool taken_at_word(struct gossip *g)
+/* The alive message that was kept. */
+static struct msg_alive kept(const struct buf *alive)
 {
-    struct strangers *w = &g->strangers;
-    w->words += (double)(g->now.ms - w->words_at.ms) / AT_WORD_EVERY_MS;
-    w->words_at = g->now;
-    if (w->words > (double)g->config.at_word)
-        w->words = (double)g->config.at_word;
-    if (w->words < 1.0)
-        return false;
-    w->words -= 1.0;
-    return true;
+    struct msg_alive m;
+    bool whole = msg_alive_decode(str_from(buf_view(alive), 1), &m);
+    ASSERT(whole); /* it is of our own encoding */
+    return m;
 }
 
 /* Keeps the memory of its message for the next one. */
@@ -52,13 +48,12 @@ static struct stranger *next_to_ask(struct strangers *w)
 static void ask(struct gossip *g, struct gtimer *t)
 {
     struct stranger *s = next_to_ask(&g->strangers);
-    struct msg_alive m;
     struct gossip_addr addr;
     if (!s)
         return;
     gtimer_in(&g->timers, t, g->now, ASK_EVERY_MS);
-    bool whole = msg_alive_decode(str_from(buf_view(&s->alive), 1), &m) &&
-                 msg_addr(m.addr, m.port, g->config.advertise.port, &addr);
+    struct msg_alive m = kept(&s->alive);
+    bool whole = msg_addr(m.addr, m.port, g->config.advertise.port, &addr);
     ASSERT(whole); /* it was when it came */
     s->seq = probe_stranger(g, m.node, addr);
     s->asked = g->now;
@@ -93,7 +88,7 @@ static bool may_be_lied_to(const struct gossip *g)
 
 bool strangers_admit(struct gossip *g, const struct msg_alive *m)
 {
-    if (!may_be_lied_to(g) || taken_at_word(g))
+    if (!may_be_lied_to(g) || ration_take(&g->strangers.words, g->now, AT_WORD_EVERY_MS, g->config.at_word))
         return true;
     wait_for_answer(g, m);
     return false;
@@ -101,9 +96,7 @@ bool strangers_admit(struct gossip *g, const struct msg_alive *m)
 
 static void believe(struct gossip *g, const struct buf *alive)
 {
-    struct msg_alive m;
-    if (!msg_alive_decode(str_from(buf_view(alive), 1), &m))
-        return;
+    struct msg_alive m = kept(alive);
     g->believing = true;
     members_alive(g, &m);
     g->believing = false;
@@ -167,7 +160,7 @@ bool strangers_ack(struct gossip *g, uint32_t seq)
     }
     for (size_t i = 0; w->waiting && i < GOSSIP_WAITING_MAX; i++) {
         struct stranger *s = &w->waiting[i];
-        if (!s->alive.n || !s->seq || s->seq != seq)
+        if (!s->seq || s->seq != seq)
             continue;
         struct buf alive = s->alive;
         map64_remove(&w->by_name, s->name);
@@ -182,8 +175,6 @@ bool strangers_ack(struct gossip *g, uint32_t seq)
 void strangers_start(struct gossip *g)
 {
     struct strangers *w = &g->strangers;
-    w->words = (double)g->config.at_word;
-    w->words_at = g->now;
     w->timer.fire = ask;
     if (g->config.at_word)
         w->waiting = mem_alloc_array(GOSSIP_WAITING_MAX, sizeof *w->waiting);

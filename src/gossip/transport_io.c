@@ -57,18 +57,13 @@ struct transport {
 
 static struct addr to_addr(struct gossip_addr a)
 {
-    struct addr out = { .port = a.port };
-    struct ip ip = { .n = a.ip_bytes };
-    memcpy(ip.b, a.ip, a.ip_bytes);
-    out.ip = ip_unmap(&ip);
-    return out;
+    struct ip ip = gossip_addr_ip(a);
+    return (struct addr){ .ip = ip_unmap(&ip), .port = a.port };
 }
 
 static struct gossip_addr from_addr(const struct addr *a)
 {
-    struct gossip_addr out = { .ip_bytes = a->ip.n, .port = a->port };
-    memcpy(out.ip, a->ip.b, a->ip.n);
-    return out;
+    return gossip_addr_of(a->ip, a->port);
 }
 
 static bool with_tls(const struct transport *t)

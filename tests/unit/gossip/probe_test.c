@@ -327,7 +327,7 @@ static void a_relay_says_nack_after_the_probe_timeout_if_asked(void **state)
     assert_int_equal(one_sent(&o, MSG_NACK), 0);
     one_pass(&o, 1);
     assert_int_equal(one_sent(&o, MSG_NACK), 1);
-    assert_int_equal(o.g->relays_count, 0);
+    assert_int_equal(o.g->relays.count, 0);
 }
 
 static void relays_are_bounded(void **state)
@@ -338,7 +338,7 @@ static void relays_are_bounded(void **state)
         indirect_ping(i, true, 3, one_addr(8));
         one_forget(&o);
     }
-    assert_int_equal(o.g->relays_count, GOSSIP_RELAYS_MAX);
+    assert_int_equal(o.g->relays.count, GOSSIP_RELAYS_MAX);
 }
 
 static void strangers_are_pinged_for_others_only_so_often(void **state)
