@@ -140,6 +140,7 @@ static size_t begin(struct alert_sync *s, uint32_t round)
 static void end(struct alert_sync *s, const struct sync_peer *to, struct str key, size_t at)
 {
     struct alert_sync_out *out = s->out;
+    ASSERT(at < out->bytes.n); /* no message is empty */
     MEM_RESERVE(out->msgs, out->capacity, out->count + 1);
     out->msgs[out->count++] = (struct alert_sync_msg){
         .to = to->name, .key = key, .bytes = { (const char *)(uintptr_t)at, out->bytes.n - at }
@@ -187,6 +188,7 @@ static void peer_up(struct alert_sync *s, struct str name)
     MEM_RESERVE(s->peers, s->peers_capacity, s->peers_count + 1);
     s->peers[s->peers_count++] = p;
     map_put(&s->by_name, p->name, p);
+    ASSERT(s->by_name.count == s->peers_count);
     /* A newcomer, or one that was away: do not wait for the round. */
     s->round_at = mono_min(s->round_at, mono_add(s->now, (int64_t)rng_below(&s->rng, 1000)));
 }
@@ -200,6 +202,7 @@ static void peer_down(struct alert_sync *s, struct str name)
     while (s->peers[i] != p)
         i++;
     s->peers[i] = s->peers[--s->peers_count];
+    ASSERT(s->by_name.count == s->peers_count);
     peer_free_one(p);
 }
 
@@ -344,6 +347,7 @@ static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body
         buf_le64(&s->out->bytes, e.fp);
         count++;
     }
+    ASSERT(s->wanted.count <= WANTED_MAX);
     if (count == 0) {
         buf_truncate(&s->out->bytes, at);
         return true;
@@ -389,6 +393,7 @@ static void work_list(struct alert_sync *s, struct sync_peer *p)
 {
     const struct alert_sync_store *st = &s->config.store;
     struct list_job *job = &p->list;
+    ASSERT(job->active && job->expiring_at <= job->expiring_count);
     size_t at = begin(s, job->round), entries_at = s->out->bytes.n;
     struct entries entries = { &s->out->bytes, 0 };
     while (job->next_bucket < ALERT_SYNC_BUCKETS && entries.count < SLICE_ENTRIES) {
@@ -420,6 +425,7 @@ static void work_fetch(struct alert_sync *s, struct sync_peer *p)
 {
     const struct alert_sync_store *st = &s->config.store;
     struct fetch_job *job = p->fetches;
+    ASSERT(job->at < job->count); /* a job that is done was taken off */
     size_t at = s->out->bytes.n; /* records have no header */
     uint64_t served = 0;
     for (size_t i = 0; i < SLICE_RECORDS && job->at < job->count && s->out->bytes.n - at < RECORDS_BYTES; i++)
@@ -461,6 +467,7 @@ void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall, const 
                      struct alert_sync_out *out)
 {
     ASSERT(!mono_before(now, s->now));
+    ASSERT(s->out == NULL); /* the store does not call back */
     s->now = now;
     s->now_wall = now_wall;
     s->out = out;

@@ -37,7 +37,8 @@ static struct stream *stream_new(struct gossip *g, uint64_t id, enum stream_role
     ASSERT(g->streams_accepted <= GOSSIP_STREAMS_MAX); /* E3 */
     if (role == STREAM_USER)
         g->user_streams++;
-    map64_put(&g->streams, id, s);
+    void *before = map64_put(&g->streams, id, s);
+    ASSERT(before == NULL);
     gtimer_in(&g->timers, &s->timer, g->now, g->config.tcp_timeout_ms);
     return s;
 }
@@ -70,7 +71,9 @@ static void stream_free(struct gossip *g, struct stream *s)
         g->user_streams--;
     if (s->accepted_push_pull)
         g->push_pulls--;
+    ASSERT(g->push_pulls <= g->streams_accepted);
     map64_remove(&g->streams, s->id);
+    ASSERT(g->streams.count > 0 || g->stream_bytes + g->streams_accepted + g->user_streams == 0); /* the last one leaves no count behind */
     stream_reader_deinit(&s->reader);
     mem_free(s);
 }
@@ -102,6 +105,7 @@ static void compared(struct gossip *g, uint64_t tag)
 /* The end of a stream, and what it means to whoever wanted it. `why` may point into the stream. */
 static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
 {
+    ASSERT((s->blob != NULL) == (s->role == STREAM_USER)); /* O1 */
     char text[GOSSIP_ADDR_TEXT_MAX];
     struct node *n = s->node;
     struct blob *b = s->blob;
@@ -173,6 +177,7 @@ void exchange_forget_node(struct gossip *g, const struct node *n)
 
 static void write_plain(struct gossip *g, struct stream *s, struct str plain)
 {
+    ASSERT(s->phase != STREAM_DIALLING);
     struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
     stream_seal(&g->seal, &g->scratch, &g->sealed, plain, s->role != STREAM_ACCEPTED);
     e->stream = s->id;
@@ -193,6 +198,7 @@ static bool state_has_own_keys(struct str state)
 
 static void need_state(struct gossip *g, struct stream *s)
 {
+    ASSERT(s->role == STREAM_ACCEPTED || s->role == STREAM_PUSH_PULL);
     s->phase = STREAM_STATE;
     renew(g, s);
     struct gossip_effect *e = effect_add(g, GOSSIP_NEED_STATE);
@@ -220,6 +226,7 @@ static void warn_of_size(struct gossip *g, const struct stream *s, size_t n)
 
 static void write_state(struct gossip *g, struct stream *s, bool join, struct str state)
 {
+    ASSERT(s->phase == STREAM_STATE);
     struct msg_push_pull header = { .join = join,
                                     .nodes = (int64_t)g->nodes_count,
                                     .user_state_bytes = (int64_t)state.n };
@@ -238,6 +245,7 @@ static void write_state(struct gossip *g, struct stream *s, bool join, struct st
 static bool merge(struct gossip *g, struct stream *s, const char **why)
 {
     const struct stream_reader *r = &s->reader;
+    ASSERT(r->body.n > 0 && r->body.p[0] == MSG_PUSH_PULL); /* it is whole */
     if (!members_compatible(g, r->nodes, why)) {
         counter_add(&g->stats->merges_refused, 1);
         effect_log(g, LOG_WARN, "Push/Pull not merged: %s", *why);
@@ -287,6 +295,7 @@ void exchange_join(struct gossip *g, struct gossip_addr to, uint64_t tag)
  * twice. The bound keeps a flapping network from becoming a storm of full states. */
 void exchange_heal(struct gossip *g, const struct node *n)
 {
+    ASSERT(n != g->self && n->state == GOSSIP_ALIVE);
     if (ration_take(&g->heals, g->now, GOSSIP_HEALS_EVERY_MS, GOSSIP_HEALS_BURST))
         push_pull_with(g, n->addr, false, 0);
 }
@@ -347,6 +356,7 @@ void exchange_start(struct gossip *g)
 
 uint64_t exchange_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline)
 {
+    ASSERT(n == g->probe.node);
     struct stream *s = dial(g, STREAM_PING, n->addr);
     s->tag = seq;
     timer_arm(&g->timers, &s->timer.entry, deadline);
@@ -355,6 +365,7 @@ uint64_t exchange_ping(struct gossip *g, const struct node *n, uint32_t seq, mon
 
 bool exchange_user(struct gossip *g, struct node *n, struct blob *b)
 {
+    ASSERT(node_is_member(n)); /* the outbox of who is gone was dropped */
     if (g->user_streams >= GOSSIP_DIALS_MAX)
         return false;
     struct stream *s = dial(g, STREAM_USER, n->addr);
@@ -371,7 +382,7 @@ void exchange_opened(struct gossip *g, uint64_t id)
         return;
     s->phase = STREAM_READING;
     switch (s->role) {
-    case STREAM_ACCEPTED:
+    case STREAM_ACCEPTED: /* it is never dialled */
         break;
     case STREAM_PUSH_PULL:
         need_state(g, s);
@@ -440,6 +451,7 @@ static void answer_ping(struct gossip *g, struct stream *s)
 
 static void accepted_done(struct gossip *g, struct stream *s)
 {
+    ASSERT(!s->accepted_push_pull); /* one request */
     switch ((uint8_t)s->reader.body.p[0]) {
     case MSG_PUSH_PULL:
         if (g->push_pulls + 1 >= GOSSIP_STREAMS_MAX) {
@@ -466,6 +478,7 @@ static void accepted_done(struct gossip *g, struct stream *s)
 
 static void push_pull_done(struct gossip *g, struct stream *s)
 {
+    ASSERT(!g->believing); /* W4 holds for one list */
     const char *why;
     struct str text;
     size_t used;
@@ -491,6 +504,7 @@ static void push_pull_done(struct gossip *g, struct stream *s)
 
 static void ping_done(struct gossip *g, struct stream *s)
 {
+    ASSERT(s->role == STREAM_PING); /* nothing is read of a user message's stream */
     struct msg_ack ack;
     if (s->reader.body.p[0] == MSG_ACK && msg_ack_decode(str_from(s->reader.body, 1), &ack) &&
         ack.seq == (uint32_t)s->tag)
@@ -507,6 +521,7 @@ static void answer_err(struct gossip *g, struct stream *s, const char *why)
 
 static void read_failed(struct gossip *g, struct stream *s, enum stream_result result)
 {
+    ASSERT(s->reader.why != NULL);
     bool crypt = result == STREAM_OUTER && !s->reader.crypt_done;
     counter_add(result == STREAM_LABEL ? &g->stats->streams_dropped_label
                 : crypt                ? &g->stats->streams_dropped_crypt
@@ -523,6 +538,7 @@ static void read_failed(struct gossip *g, struct stream *s, enum stream_result r
 
 static void read_on(struct gossip *g, struct stream *s)
 {
+    ASSERT(s->phase == STREAM_READING); /* else a whole message would lose what it points into */
     size_t before = held(s);
     enum stream_result result = stream_read(&s->reader, &g->seal);
     g->stream_bytes += held(s);
@@ -531,6 +547,7 @@ static void read_on(struct gossip *g, struct stream *s)
         refuse(g, s, STR("too many bytes in all streams"));
         return;
     }
+    ASSERT((result == STREAM_BUSY) == (s->reader.inflating != NULL) || result == STREAM_BAD); /* S3 */
     switch (result) {
     case STREAM_MORE:
         return;

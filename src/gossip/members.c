@@ -43,6 +43,7 @@ struct node_extra *node_extra(struct node *n)
 
 static void swap_nodes(struct gossip *g, size_t a, size_t b)
 {
+    ASSERT(g->nodes[a]->at == a && g->nodes[b]->at == b); /* M1 */
     struct node *t = g->nodes[a];
     g->nodes[a] = g->nodes[b];
     g->nodes[b] = t;
@@ -78,6 +79,7 @@ static void set_meta(struct gossip *g, struct node *n, struct str meta)
 static struct node *node_add(struct gossip *g, struct str name)
 {
     ASSERT(name.n > 0 && name.n <= GOSSIP_NAME_BYTES_MAX);
+    ASSERT(g->nodes_count < GOSSIP_NODES_MAX); /* M5 */
     struct node *n = mem_alloc(sizeof *n + name.n);
     memcpy(n->name, name.p, name.n);
     n->name_bytes = (uint8_t)name.n;
@@ -123,15 +125,18 @@ void members_deinit(struct gossip *g)
 
 static void set_state(struct gossip *g, struct node *n, enum gossip_state state)
 {
+    ASSERT(n->state != state); /* else the time of the change would move */
     bool was = node_is_member(n);
     n->state = (uint8_t)state;
     n->changed = g->now;
     g->members_count = g->members_count + node_is_member(n) - was;
+    ASSERT(g->members_count <= g->nodes_count); /* M2 */
     gauge_set(&g->stats->members, (double)g->members_count);
 }
 
 static void emit(struct gossip *g, enum gossip_effect_kind kind, const struct node *n)
 {
+    ASSERT(node_is_member(n) == (kind == GOSSIP_MEMBER_JOINED || kind == GOSSIP_MEMBER_UPDATED));
     struct gossip_effect *e = effect_add(g, kind);
     e->name = effect_bytes(g, node_name(n));
     e->bytes = effect_bytes(g, node_meta(n));
@@ -143,6 +148,8 @@ static void emit(struct gossip *g, enum gossip_effect_kind kind, const struct no
 
 static void broadcast_alive(struct gossip *g, const struct node *n)
 {
+    ASSERT(n->state == GOSSIP_ALIVE);
+    ASSERT(n->addr.ip_bytes == 4 || n->addr.ip_bytes == 16); /* M4 */
     struct msg_alive m = {
         .node = node_name(n),
         .addr = node_ip(n),
@@ -157,6 +164,8 @@ static void broadcast_alive(struct gossip *g, const struct node *n)
 
 static void broadcast_accusation(struct gossip *g, enum message_type type, const struct msg_accuse *m, bool notify)
 {
+    ASSERT(m->node.n > 0); /* or it would not replace what is queued of that node */
+    ASSERT(m->node.n <= GOSSIP_NAME_BYTES_MAX && m->from.n <= GOSSIP_NAME_BYTES_MAX); /* M4 */
     msg_accuse_encode(new_message(g), type, m);
     queue_put(&g->membership, m->node, buf_view(&g->message))->notify = notify;
 }
@@ -172,6 +181,7 @@ void health_add(struct gossip *g, int delta)
 static void refute(struct gossip *g, uint32_t accused)
 {
     ASSERT(accused >= g->self->incarnation); /* what is older needs no answer */
+    ASSERT(!g->leaving); /* it would replace the good-bye */
     g->self->incarnation = accused + 1;
     health_add(g, 1);
     broadcast_alive(g, g->self);
@@ -223,6 +233,9 @@ static bool is_far_ahead(const struct node *n, uint32_t incarnation) /* M6 */
 /* Everything that an alive about another node changes, once it is known to be newer. */
 static void alive_store(struct gossip *g, struct node *n, const struct msg_alive *m, struct gossip_addr addr)
 {
+    ASSERT(n != g->self);
+    ASSERT(m->vsn.n >= VSN_BYTES); /* M4 */
+    ASSERT(!n->extra || !n->extra->suspicion); /* M3 */
     enum gossip_state before = (enum gossip_state)n->state;
     bool known = n->incarnation != 0; /* a new node was put in with 0 */
     bool meta_changed = !str_eq(node_meta(n), m->meta);
@@ -335,6 +348,7 @@ static void suspicion_fire(struct gossip *g, struct gtimer *t)
 /* One more accuser; false if it is none of the first few, or not new. */
 static bool suspicion_confirm(struct gossip *g, struct suspicion *s, struct str from)
 {
+    ASSERT(s->node->state == GOSSIP_SUSPECT); /* M3 */
     uint64_t who = str_hash(from, g->hash_seed);
     if (s->n >= s->k)
         return false;
@@ -350,6 +364,8 @@ static bool suspicion_confirm(struct gossip *g, struct suspicion *s, struct str 
 
 static void suspicion_start(struct gossip *g, struct node *n, struct str from)
 {
+    ASSERT(n != g->self); /* it refutes */
+    ASSERT(n->state == GOSSIP_SUSPECT && (!n->extra || !n->extra->suspicion)); /* M3 */
     struct suspicion *s = MEM_NEW(struct suspicion);
     s->timer.fire = suspicion_fire;
     s->node = n;
@@ -426,6 +442,7 @@ void members_refused(struct gossip *g, struct gossip_addr addr)
 
 void leave_done(struct gossip *g)
 {
+    ASSERT(g->leaving);
     if (g->left)
         return;
     g->left = true;
@@ -449,6 +466,7 @@ void members_leave(struct gossip *g)
     struct str name = node_name(g->self);
     struct msg_accuse dead = { .node = name, .from = name, .incarnation = g->self->incarnation };
     members_dead(g, &dead);
+    ASSERT(g->self->state == GOSSIP_GONE);
 }
 
 /* ---- push/pull ------------------------------------------------------------------------------------------------------------- */
@@ -543,10 +561,12 @@ void members_encode(struct gossip *g, struct buf *out)
 
 void members_reap(struct gossip *g)
 {
+    ASSERT(g->probe.node == NULL); /* B1 */
     for (size_t i = g->nodes_count; i-- > 0;) {
         struct node *n = g->nodes[i];
         if (node_is_member(n) || n == g->self || g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS)
             continue;
+        ASSERT(node_find(g, node_name(n)) == n); /* M1 */
         swap_nodes(g, i, g->nodes_count - 1);
         g->nodes_count--;
         map_remove(&g->by_name, node_name(n));
@@ -563,10 +583,10 @@ void members_reap(struct gossip *g)
 size_t members_pick(struct gossip *g, size_t k, bool (*accept)(const struct gossip *g, const struct node *n, const void *arg),
                     const void *arg, struct node **picked)
 {
+    ASSERT(k <= GOSSIP_DIRECT_MEMBERS);
     size_t n = g->nodes_count, count = 0;
     if (n < 3 * k) {
         uint32_t order[3 * GOSSIP_DIRECT_MEMBERS];
-        ASSERT(k <= GOSSIP_DIRECT_MEMBERS);
         for (size_t i = 0; i < n; i++)
             order[i] = (uint32_t)i;
         for (size_t i = 0; i < n && count < k; i++) {

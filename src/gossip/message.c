@@ -293,6 +293,7 @@ static enum msg_result read_front(struct str body, const struct field *fields, s
     enum msg_result result = span(body, used);
     if (result != MSG_OK)
         return result;
+    ASSERT(*used > 0 && *used <= body.n); /* who walks a list of maps gets on */
     return read_map(str_sub(body, 0, *used), fields, fields_count, out) ? MSG_OK : MSG_BAD;
 }
 

@@ -54,6 +54,7 @@ size_t outbox_backlog(const struct node *n)
 
 static void drop_first(struct gossip *g, struct outbox *o)
 {
+    ASSERT(o->count > 0);
     blob_release(g, o->ring[o->head]);
     o->head = (o->head + 1) % GOSSIP_OUTBOX_MAX;
     o->count--;
@@ -72,6 +73,7 @@ static void drain(struct gossip *g, struct node *n)
 
 void outbox_put(struct gossip *g, struct node *n, struct blob *b)
 {
+    ASSERT(n != g->self && node_is_member(n));
     struct outbox *o = &node_extra(n)->outbox;
     if (o->count == GOSSIP_OUTBOX_MAX) {
         count_dropped(g, b->key);
@@ -79,6 +81,7 @@ void outbox_put(struct gossip *g, struct node *n, struct blob *b)
     }
     if (!o->ring)
         o->ring = mem_alloc_array(GOSSIP_OUTBOX_MAX, sizeof(struct blob *));
+    ASSERT(b->refs > 0); /* O1: the caller's */
     o->ring[(o->head + o->count++) % GOSSIP_OUTBOX_MAX] = b;
     b->refs++;
     drain(g, n);
@@ -87,7 +90,7 @@ void outbox_put(struct gossip *g, struct node *n, struct blob *b)
 void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int64_t ms)
 {
     struct outbox *o = &n->extra->outbox;
-    ASSERT(o->streams > 0);
+    ASSERT(o->streams > 0 && o->streams <= GOSSIP_OUTBOX_STREAMS);
     o->streams--;
     if (!gossip_key_is_own(b->key)) {
         counter_add(stats_by_key(ok ? g->stats->oversized_sent : g->stats->oversized_failed, b->key), 1);

@@ -114,6 +114,7 @@ static void walk_compound(struct packet_walk *w, struct str body, unsigned depth
     size_t at = 1 + 2 * n;
     for (size_t i = 0; i < n; i++) {
         size_t len = get_be16(body.p + 1 + 2 * i);
+        ASSERT(at <= body.n);
         if (body.n - at < len) {
             w->bad = true; /* this one and what follows are cut off */
             return;
@@ -125,6 +126,7 @@ static void walk_compound(struct packet_walk *w, struct str body, unsigned depth
 
 static void walk_compress(struct packet_walk *w, struct str body, unsigned depth)
 {
+    ASSERT(depth < GOSSIP_NEST_MAX); /* P2 */
     uint64_t algo;
     struct str packed;
     size_t used;

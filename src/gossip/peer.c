@@ -226,6 +226,7 @@ static bool lives_at(const struct peer *p, struct gossip_addr addr)
 
 static void failed_remove_at(struct peer *p, size_t i)
 {
+    ASSERT(i < p->failed_count);
     memmove(p->failed + i, p->failed + i + 1, (p->failed_count - i - 1) * sizeof *p->failed);
     p->failed_count--;
     gauge_set(&p->stats->failed_peers, (double)p->failed_count);
@@ -267,6 +268,7 @@ static void changed(struct peer *p)
 
 static void ghost_remove_at(struct peer *p, size_t i)
 {
+    ASSERT(i < p->ghosts_count);
     mem_free(p->ghosts[i].member);
     p->ghosts[i] = p->ghosts[--p->ghosts_count];
 }
@@ -346,6 +348,7 @@ static struct peer_effect *join_begin(struct peer *p, enum peer_effect_kind effe
 {
     if (p->joins_count == JOINS_MAX)
         return NULL; /* L3 */
+    ASSERT(p->phase == (kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
     p->joins[p->joins_count++] = (struct join){ .tag = ++p->next_tag, .kind = kind, .addr = addr };
     struct peer_effect *e = add(p, effect);
     e->tag = p->next_tag;
@@ -370,6 +373,7 @@ static void join_name(struct peer *p, enum join_kind kind, const struct target *
 
 static void run(struct peer *p)
 {
+    ASSERT(p->phase == PEER_JOINING && p->joins_count == 0);
     p->phase = PEER_RUNNING;
     if (p->config.reconnect_interval_ms > 0)
         p->reconnect_next = mono_add(p->now, p->config.reconnect_interval_ms);
@@ -392,6 +396,7 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
     if (i == p->joins_count)
         return;
     struct join j = p->joins[i];
+    ASSERT(p->phase == PEER_STOPPED || p->phase == (j.kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
     p->joins[i] = p->joins[--p->joins_count];
     char text[GOSSIP_ADDR_TEXT_MAX] = "";
     if (j.addr.ip_bytes != 0)
@@ -418,6 +423,7 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
 
 static void resolve(struct peer *p, struct target *t)
 {
+    ASSERT(t->tag == 0); /* one look-up at a time */
     t->tag = ++p->next_tag;
     struct peer_effect *e = add(p, PEER_RESOLVE);
     e->tag = t->tag;
@@ -428,6 +434,7 @@ static void resolve(struct peer *p, struct target *t)
 /* Everything that start-up waits for has come, or will not come. */
 static void first_joins(struct peer *p)
 {
+    ASSERT(p->phase == PEER_RESOLVING && p->joins_count == 0);
     p->phase = PEER_JOINING;
     for (size_t i = 0; i < p->targets_count; i++) {
         struct target *t = &p->targets[i];
@@ -464,6 +471,7 @@ static void resolve_timeout(struct peer *p)
 
 static void resolved_at_start(struct peer *p, struct target *t, const struct peer_event *ev)
 {
+    ASSERT(t->addrs_count == 0); /* only who had none is asked again */
     size_t count = ev->addrs_count < PEER_ADDRS_MAX ? ev->addrs_count : PEER_ADDRS_MAX;
     if (!ev->ok) {
         t->as_text = t->answered = true;
@@ -544,6 +552,7 @@ static void forget(struct peer *p)
 
 static void be_ready(struct peer *p, const char *how)
 {
+    ASSERT(!p->ready); /* it is told once */
     p->ready = true;
     say(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how, (double)(p->now.ms - p->settle_start.ms) / 1000.0);
     add(p, PEER_READY);
@@ -605,6 +614,7 @@ static void start(struct peer *p)
 void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct peer_out *out)
 {
     ASSERT(!mono_before(now, p->now));
+    ASSERT(p->out == NULL);
     p->now = now;
     p->out = out;
     switch (ev->kind) {

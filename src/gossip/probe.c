@@ -39,6 +39,7 @@ static void tick(struct gossip *g, struct gtimer *t)
     /* On a fixed beat; beats that a late step missed are not made up for. */
     int64_t interval = g->config.probe_interval_ms;
     int64_t late = g->now.ms - t->entry.deadline.ms;
+    ASSERT(late >= 0);
     timer_arm(&g->timers, &t->entry, mono_add(t->entry.deadline, interval * (1 + late / interval)));
     if (g->probe.phase != PROBE_IDLE)
         g->probe.tick_missed = true; /* B2 */
@@ -80,6 +81,7 @@ static void succeed(struct gossip *g)
 /* A suspect is told of the suspicion in the same packet, so that it can refute at once. */
 static void ping_suspect(struct gossip *g, const struct node *n, struct str ping)
 {
+    ASSERT(n->state == GOSSIP_SUSPECT);
     struct msg_accuse suspect = { .node = node_name(n), .from = g->config.name, .incarnation = n->incarnation };
     packet_parts_reset(&g->parts);
     packet_parts_add(&g->parts, -1, ping);
@@ -90,8 +92,10 @@ static void ping_suspect(struct gossip *g, const struct node *n, struct str ping
 
 static void probe_node(struct gossip *g, struct node *n)
 {
+    ASSERT(n != g->self);
     struct probe *p = &g->probe;
     int64_t round_ms = g->config.probe_interval_ms * (int64_t)(g->health + 1);
+    ASSERT(p->node == NULL); /* B1 */
     p->phase = PROBE_DIRECT;
     p->node = n;
     p->seq = ++g->seq;
@@ -112,6 +116,7 @@ static void probe_node(struct gossip *g, struct node *n)
 
 static void probe_next(struct gossip *g)
 {
+    ASSERT(g->probe.phase == PROBE_IDLE); /* one at a time */
     struct probe *p = &g->probe;
     for (size_t checked = 0; checked < g->nodes_count;) {
         if (p->index >= g->nodes_count) {
@@ -157,6 +162,7 @@ static void direct_over(struct gossip *g, struct gtimer *t)
         msg_indirect_ping_encode(new_message(g), &m);
         spread_send(g, peers[i]->addr, buf_view(&g->message), true);
     }
+    ASSERT(p->stream == 0); /* the last one ended with its probe */
     p->phase = PROBE_INDIRECT;
     p->timer.fire = round_over;
     timer_arm(&g->timers, &p->timer.entry, p->deadline);
@@ -315,6 +321,7 @@ void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m)
     r->to = to;
     r->timer.fire = relay_over;
     map64_put(&g->relays, r->seq, r);
+    ASSERT(g->relays.count <= GOSSIP_RELAYS_MAX); /* B3 */
     gtimer_in(&g->timers, &r->timer, g->now, g->config.probe_timeout_ms);
     spread_send(g, target, probe_ping_message(g, m->node, r->seq), known);
 }

@@ -127,6 +127,7 @@ size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, si
             continue;
         }
         struct queue_item *item = tier->items[at];
+        ASSERT(item->transmits == t); /* Q1 */
         tier_remove_at(tier, at);
         used += overhead_bytes + item->bytes.n;
         parts++;
@@ -138,6 +139,7 @@ size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, si
     }
     for (size_t i = 0; i < again_count; i++)
         tier_insert(q, again[i]);
+    ASSERT(used <= limit_bytes);
     return used;
 }
 
@@ -160,5 +162,6 @@ size_t queue_prune(struct queue *q, size_t keep)
             dropped++;
         }
     }
+    ASSERT(q->count <= keep); /* Q3 */
     return dropped;
 }

@@ -216,6 +216,7 @@ static void send_queued(struct gossip *g)
 
 static void fresh_add(struct fresh_list *l, struct str key, struct str data)
 {
+    ASSERT(l->count < GOSSIP_QUEUE_MAX); /* a full list was flushed */
     struct fresh *f = mem_alloc(sizeof *f + key.n + data.n);
     char *p = (char *)(f + 1);
     f->key = str_of(p, key.n);
@@ -244,6 +245,7 @@ static bool any_member(const struct gossip *g, const struct node *n, const void 
 /* One packet, sealed once, to each of them. */
 static void send_to_all(struct gossip *g, struct node *const *targets, size_t count)
 {
+    ASSERT(count > 0);
     bool crc = true;
     for (size_t i = 0; i < count; i++)
         crc = crc && targets[i]->vsn[1] >= 5;
@@ -270,6 +272,7 @@ static void flush_packets(struct gossip *g, const struct fresh_list *l, struct n
         }
         packet_parts_add(&g->parts, MSG_USER, buf_view(&g->message));
         used += need;
+        ASSERT(used <= room); /* what is too long for a packet is bulk */
         counter_add(&g->stats->sent_update, count);
         counter_add(&g->stats->sent_size_update, count * g->message.n);
     }
@@ -325,6 +328,7 @@ static void flush_bulk_records(struct gossip *g, struct fresh_list *l)
             struct fresh *f = l->items[i];
             if (!f->bulk || !str_eq(f->key, key))
                 continue;
+            ASSERT(left >= f->data.n);
             buf_str(&g->body, f->data);
             left -= f->data.n;
             f->bulk = false;
@@ -405,6 +409,7 @@ static void flush(struct gossip *g, struct gtimer *t)
         flush_own(g);
     if (g->fresh.count > 0)
         flush_records(g);
+    ASSERT(g->own.count == 0 && g->fresh.count == 0);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
@@ -499,6 +504,7 @@ void spread_arm(struct gossip *g)
     int64_t interval = g->config.gossip_interval_ms, since = g->now.ms - g->gossip_beat.ms;
     if (g->membership.count + g->user.count == 0 || timer_is_armed(&g->gossip_timer.entry))
         return;
+    ASSERT(since >= 0); /* G1 */
     timer_arm(&g->timers, &g->gossip_timer.entry, mono_add(g->gossip_beat, interval * (since / interval + 1)));
 }
 

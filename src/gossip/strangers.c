@@ -28,6 +28,7 @@ static struct msg_alive kept(const struct buf *alive)
 /* Keeps the memory of its message for the next one. */
 static void drop(struct strangers *w, struct stranger *s)
 {
+    ASSERT(s->alive.n || !s->seq); /* a free place waits for no answer */
     if (s->alive.n)
         map64_remove(&w->by_name, s->name);
     buf_reset(&s->alive);
@@ -75,6 +76,7 @@ static void wait_for_answer(struct gossip *g, const struct msg_alive *m)
     drop(w, s);
     s->name = name;
     map64_put(&w->by_name, name, s);
+    ASSERT(w->by_name.count <= GOSSIP_WAITING_MAX); /* W3 */
     msg_alive_encode(&s->alive, m);
     if (!timer_is_armed(&w->timer.entry))
         gtimer_in(&g->timers, &w->timer, g->now, 0);
@@ -88,6 +90,7 @@ static bool may_be_lied_to(const struct gossip *g)
 
 bool strangers_admit(struct gossip *g, const struct msg_alive *m)
 {
+    ASSERT_SLOW(!node_find(g, m->node)); /* W2 */
     if (!may_be_lied_to(g) || ration_take(&g->strangers.words, g->now, AT_WORD_EVERY_MS, g->config.at_word))
         return true;
     wait_for_answer(g, m);
@@ -96,6 +99,7 @@ bool strangers_admit(struct gossip *g, const struct msg_alive *m)
 
 static void believe(struct gossip *g, const struct buf *alive)
 {
+    ASSERT(!g->believing);
     struct msg_alive m = kept(alive);
     g->believing = true;
     members_alive(g, &m);
@@ -120,6 +124,7 @@ static void ask_old_address(struct gossip *g, struct gtimer *t)
 {
     struct move *move = container_of(t, struct move, timer);
     struct node *n = move->node;
+    ASSERT(n->extra->move == move);
     if (move->pings < MOVE_PINGS) {
         move->pings++;
         map64_remove(&g->strangers.moves, move->seq);
@@ -137,6 +142,7 @@ static void ask_old_address(struct gossip *g, struct gtimer *t)
 
 bool strangers_let_move(struct gossip *g, struct node *n, const struct msg_alive *m)
 {
+    ASSERT(n->state == GOSSIP_GONE); /* W5 */
     struct node_extra *extra = node_extra(n);
     if (!may_be_lied_to(g))
         return true;

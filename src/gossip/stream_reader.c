@@ -33,6 +33,7 @@ static enum stream_result bad(struct stream_reader *r, enum stream_result result
 
 static enum stream_result read_label(struct stream_reader *r, const struct seal *s)
 {
+    ASSERT(r->at == 0); /* S1 */
     struct str raw = buf_view(&r->raw);
     struct str label = STR_EMPTY;
     if (raw.n == 0)
@@ -57,6 +58,7 @@ static enum stream_result read_label(struct stream_reader *r, const struct seal 
 /* What a layer has made of the bytes takes their place. */
 static void unwrap(struct stream_reader *r)
 {
+    ASSERT(r->plain.n <= GOSSIP_STREAM_BYTES_MAX); /* S2 */
     buf_deinit(&r->raw);
     r->raw = r->plain;
     r->plain = (struct buf){ 0 };
@@ -67,6 +69,7 @@ static void unwrap(struct stream_reader *r)
 /* From raw to the bytes that start with compress or the body: in place, or decrypted into plain. */
 static enum stream_result read_crypt(struct stream_reader *r, const struct seal *s)
 {
+    ASSERT(r->plain.n == 0 && !r->unwrapped); /* it is the outermost of what unwraps */
     struct str rest = str_from(buf_view(&r->raw), r->at);
     if (rest.n == 0)
         return STREAM_MORE;
@@ -101,6 +104,7 @@ static enum stream_result read_crypt(struct stream_reader *r, const struct seal 
 
 static enum stream_result read_outer(struct stream_reader *r)
 {
+    ASSERT(r->inflating || r->plain.n == 0);
     struct str rest = str_from(buf_view(&r->raw), r->at);
     if (rest.n == 0)
         return STREAM_MORE;
@@ -142,6 +146,7 @@ static enum stream_result read_outer(struct stream_reader *r)
 
 static enum stream_result finish(struct stream_reader *r, struct str body, size_t end)
 {
+    ASSERT(end > 0 && end <= body.n);
     r->body = str_sub(body, 0, end);
     return STREAM_DONE;
 }
@@ -149,6 +154,8 @@ static enum stream_result finish(struct stream_reader *r, struct str body, size_
 /* How many raw bytes follow the maps. */
 static enum stream_result read_tail(struct stream_reader *r, struct str body)
 {
+    ASSERT(r->body_at <= body.n); /* S1 */
+    ASSERT(r->tail_bytes >= 0 && r->tail_bytes <= (int64_t)GOSSIP_STREAM_BYTES_MAX); /* S2 */
     if (body.n - r->body_at < (size_t)r->tail_bytes) {
         r->retry_at = r->at + r->body_at + (size_t)r->tail_bytes;
         return STREAM_MORE;
@@ -159,6 +166,7 @@ static enum stream_result read_tail(struct stream_reader *r, struct str body)
 
 static enum stream_result of_map(struct stream_reader *r, enum msg_result result)
 {
+    ASSERT(result != MSG_OK);
     return result == MSG_SHORT ? STREAM_MORE : bad(r, STREAM_BAD, "msgpack decode error");
 }
 
@@ -199,6 +207,7 @@ static enum stream_result read_small(struct stream_reader *r, struct str body, b
 
 static enum stream_result read_body(struct stream_reader *r)
 {
+    ASSERT(r->at <= r->raw.n); /* S1 */
     struct str body = str_from(buf_view(&r->raw), r->at);
     if (body.n == 0)
         return STREAM_MORE;

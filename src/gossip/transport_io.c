@@ -116,6 +116,7 @@ static void conn_free(struct conn *c)
 
 static void conn_dial(struct conn *c, size_t write_bytes_max)
 {
+    ASSERT(c->tcp == NULL);
     struct transport *t = c->t;
     struct addr to = to_addr(c->addr);
     struct buf host = { 0 };
@@ -159,6 +160,7 @@ static void conn_opened(void *arg)
 
 static void become_stream(struct conn *c)
 {
+    ASSERT(!c->ours); /* even numbers are for what was accepted */
     c->kind = CONN_STREAM;
     c->stream = c->t->next_stream;
     c->t->next_stream += 2;
@@ -393,6 +395,7 @@ static struct conn *pool_conn(struct transport *t, struct gossip_addr to)
         c = conn_new(t, CONN_POOL, to);
         memcpy(c->key, key, sizeof key);
         map_put(&t->pool, str_of(c->key, sizeof c->key), c);
+        ASSERT(t->pool.count <= POOL_MAX); /* T4 */
         conn_dial(c, POOL_WRITE_BYTES);
     }
     c->used = ++t->sends;
@@ -421,6 +424,7 @@ void transport_send(struct transport *t, struct gossip_addr to, struct str packe
 
 void transport_dial(struct transport *t, uint64_t stream, struct gossip_addr to)
 {
+    ASSERT(stream % 2 == 1); /* it cannot meet one that was accepted */
     struct conn *c = conn_new(t, CONN_STREAM, to);
     c->stream = stream;
     map64_put(&t->streams, stream, c);
@@ -439,6 +443,7 @@ void transport_close(struct transport *t, uint64_t stream)
     struct conn *c = map64_get(&t->streams, stream);
     if (!c)
         return;
+    ASSERT(c->kind == CONN_STREAM); /* T1 */
     conn_forget(c);
     c->kind = CONN_DRAINING;
     tcp_set_deadline(c->tcp, mono_add(loop_now(t->options.loop), t->options.timeout_ms));
