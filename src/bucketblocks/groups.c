@@ -6,15 +6,11 @@
 
 static struct labels labels_without(struct arena *a, struct labels ls, const struct str_list *without)
 {
-    struct label *v = arena_alloc_array(a, ls.n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++) {
-        bool drop = false;
-        for (size_t k = 0; k < without->n; k++)
-            drop |= str_eq(without->v[k], ls.v[i].name);
-        if (!drop)
+    for (size_t i = 0; i < ls.n; i++)
+        if (!str_list_has(without, ls.v[i].name))
             v[n++] = ls.v[i];
-    }
     if (n == 0 && ls.n > 0)
         v[n++] = (struct label){ without->v[0], STR("deduped") };
     return (struct labels){ v, n };

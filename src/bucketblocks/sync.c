@@ -8,8 +8,6 @@
 #include "bucketblocks/bucketblocks.h"
 #include "json/reader.h"
 
-#include <stdlib.h>
-
 #define MARK_BYTES_MAX (1u << 20)
 
 /* ---- the walk ---- */
@@ -191,11 +189,10 @@ static void join(struct bucket_blocks *all, const struct walk *w, struct bucket 
     struct bucket_blocks next = { .v = mem_alloc_array(w->n, sizeof *next.v), .capacity = w->n };
     size_t old = 0;
     for (size_t i = 0; i < w->n; i++) {
-        int c = -1;
-        while (old < all->n && (c = ulid_cmp(&all->v[old]->ulid, &w->v[i].ulid)) < 0)
+        while (old < all->n && ulid_cmp(&all->v[old]->ulid, &w->v[i].ulid) < 0)
             free_block(all->v[old++]);
         struct bucket_block *b;
-        if (old < all->n && c == 0) {
+        if (old < all->n && ulid_eq(&all->v[old]->ulid, &w->v[i].ulid)) {
             b = all->v[old++];
         } else {
             b = MEM_NEW(struct bucket_block);
@@ -217,8 +214,7 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_para
     struct readings metas = { 0 }, marks = { 0 };
     bool ok = bucket_list(b, STR_EMPTY, true, note, &w, err) || err_wrap(err, "list blocks");
     if (ok) {
-        if (w.n)
-            qsort(w.v, w.n, sizeof *w.v, ulid_cmp); /* mostly it is */
+        mem_sort(w.v, w.n, sizeof *w.v, ulid_cmp); /* mostly it is */
         join(all, &w, b, &metas, &marks);
         ok = read_all(&metas, parallel, parallel_arg, err) && read_all(&marks, parallel, parallel_arg, err);
     }

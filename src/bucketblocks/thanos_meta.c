@@ -10,120 +10,99 @@
 
 /* ---- reading ---- */
 
-static void read_downsample(struct json_reader *r, struct thanos_meta *t)
-{
-    members_read(r, (const struct json_member[]){ { "resolution", .number = &t->resolution_ms }, { 0 } }, 0);
-}
+/* Texts that the reader gives live in its input or its scratch: what is kept is copied. */
+struct reading {
+    struct arena *arena;
+    struct thanos_meta *t;
+};
 
-static void read_hash(struct json_reader *r, struct arena *a, struct thanos_file *f)
+static struct thanos_file read_file(struct json_reader *r, struct arena *a)
 {
-    struct str function = STR_EMPTY, value = STR_EMPTY;
-    const struct json_member members[] = { { "hashFunc", .text = &function }, { "value", .text = &value }, { 0 } };
-    members_read(r, members, 0);
-    if (str_eq(function, STR("SHA256")))
-        f->sha256 = arena_str(a, value);
-}
-
-static void read_file(struct json_reader *r, struct arena *a, struct thanos_file *f)
-{
-    struct str key, s = STR_EMPTY;
+    struct str name = STR_EMPTY, function = STR_EMPTY, sum = STR_EMPTY;
     int64_t size = 0;
-    f->sha256 = STR_EMPTY;
-    jr_object(r);
-    while (jr_member(r, &key)) {
-        if (str_eq(key, STR("rel_path")))
-            jr_str(r, &s);
-        else if (str_eq(key, STR("size_bytes")))
-            jr_i64(r, &size);
-        else if (str_eq(key, STR("hash")) && jr_peek(r) == JR_OBJECT)
-            read_hash(r, a, f);
-        else
-            jr_skip(r);
-    }
-    f->name = arena_str(a, s);
-    f->size_bytes = size > 0 ? (uint64_t)size : 0;
-}
-
-static void read_files(struct json_reader *r, struct arena *a, struct thanos_meta *t)
-{
-    size_t capacity = t->files_count = 0;
-    jr_array(r);
-    while (jr_element(r) && (t->files_count < FILES_MAX || jr_fail(r, "more than %d files", FILES_MAX))) {
-        ARENA_RESERVE(a, t->files, capacity, t->files_count + 1);
-        read_file(r, a, &t->files[t->files_count++]);
-    }
-}
-
-static void read_index_stats(struct json_reader *r, struct thanos_meta *t)
-{
+    const struct json_member hash[] = { { "hashFunc", .text = &function }, { "value", .text = &sum }, { 0 } };
     const struct json_member members[] = {
-        { "series_max_size", .number = &t->series_max_bytes },
-        { "chunk_max_size", .number = &t->chunk_max_bytes },
+        { "rel_path", .text = &name },
+        { "size_bytes", .number = &size },
+        { "hash", .inner = hash, .how = MEMBERS_LENIENT },
         { 0 },
     };
     members_read(r, members, 0);
+    return (struct thanos_file){ .name = arena_str(a, name),
+                                 .size_bytes = size > 0 ? (uint64_t)size : 0,
+                                 .sha256 = str_eq(function, STR("SHA256")) ? arena_str(a, sum) : STR_EMPTY };
 }
 
-static void read_upload_time(struct json_reader *r, struct thanos_meta *t)
+static bool read_files(struct json_reader *r, void *into)
+{
+    struct reading *to = into;
+    struct thanos_meta *t = to->t;
+    if (jr_take_null(r))
+        return true;
+    size_t capacity = t->files_count = 0;
+    jr_array(r);
+    while (jr_element(r) && (t->files_count < FILES_MAX || jr_fail(r, "more than %d files", FILES_MAX))) {
+        ARENA_RESERVE(to->arena, t->files, capacity, t->files_count + 1);
+        t->files[t->files_count++] = read_file(r, to->arena);
+    }
+    return !r->failed;
+}
+
+static bool read_labels(struct json_reader *r, void *into)
+{
+    struct reading *to = into;
+    if (!jr_take_null(r))
+        labels_read_json(r, to->arena, &to->t->labels);
+    return !r->failed;
+}
+
+static bool read_time(struct json_reader *r, void *into)
 {
     struct str s;
     int32_t offset;
-    if (jr_str(r, &s) && !rfc3339_parse(s, &t->uploaded, &offset))
-        jr_fail(r, "\"%.*s\" is no time", STR_ARG(s));
+    return jr_take_null(r) || (jr_str(r, &s) && (rfc3339_parse(s, into, &offset) || jr_fail(r, "\"%.*s\" is no time", STR_ARG(s))));
 }
 
-static void read_raw(struct json_reader *r, struct arena *a, struct str *out)
+static bool read_raw(struct json_reader *r, void *into)
 {
-    struct str raw;
-    if (jr_raw(r, &raw))
-        *out = arena_str(a, raw);
-}
-
-static void read_member(struct json_reader *r, struct arena *a, struct str key, struct thanos_meta *t, int64_t *version)
-{
-    struct str s;
-    if (jr_peek(r) == JR_NULL)
-        jr_skip(r);
-    else if (str_eq(key, STR("version")))
-        jr_i64(r, version);
-    else if (str_eq(key, STR("labels")))
-        labels_read_json(r, a, &t->labels);
-    else if (str_eq(key, STR("downsample")))
-        read_downsample(r, t);
-    else if (str_eq(key, STR("source")))
-        t->source = jr_str(r, &s) ? arena_str(a, s) : STR_EMPTY;
-    else if (str_eq(key, STR("files")))
-        read_files(r, a, t);
-    else if (str_eq(key, STR("rewrites")))
-        read_raw(r, a, &t->rewrites);
-    else if (str_eq(key, STR("extensions")))
-        read_raw(r, a, &t->extensions);
-    else if (str_eq(key, STR("index_stats")))
-        read_index_stats(r, t);
-    else if (str_eq(key, STR("upload_time")))
-        read_upload_time(r, t);
-    else
-        jr_skip(r);
+    return jr_take_null(r) || jr_raw(r, into);
 }
 
 bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t, bool *present, struct err *err)
 {
-    struct json_reader r;
+    struct reading to = { .arena = a, .t = t };
     struct arena scratch;
-    struct str json, key;
+    struct str json;
     int64_t version = 0;
+    const struct json_member downsample[] = { { "resolution", .number = &t->resolution_ms }, { 0 } };
+    const struct json_member index_stats[] = {
+        { "series_max_size", .number = &t->series_max_bytes },
+        { "chunk_max_size", .number = &t->chunk_max_bytes },
+        { 0 },
+    };
+    const struct json_member members[] = {
+        { "version", .number = &version, .how = MEMBERS_OR_NULL },
+        { "labels", .read = read_labels, .into = &to },
+        { "downsample", .inner = downsample, .how = MEMBERS_OR_NULL },
+        { "source", .text = &t->source, .how = MEMBERS_OR_NULL },
+        { "files", .read = read_files, .into = &to },
+        { "rewrites", .read = read_raw, .into = &t->rewrites },
+        { "extensions", .read = read_raw, .into = &t->extensions },
+        { "index_stats", .inner = index_stats, .how = MEMBERS_OR_NULL },
+        { "upload_time", .read = read_time, .into = &t->uploaded },
+        { 0 },
+    };
     *t = (struct thanos_meta){ .source = STR_EMPTY, .rewrites = STR_EMPTY, .extensions = STR_EMPTY, .uploaded = WIRE_TIME_ZERO };
     *present = block_meta_extra(m, STR("thanos"), &json);
     if (!*present)
         return true;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    json_reader_init(&r, json, &scratch);
-    jr_object(&r);
-    while (jr_member(&r, &key))
-        read_member(&r, a, key, t, &version);
-    bool ok = jr_finish(&r, err);
+    bool ok = members_parse(&scratch, json, members, 0, err);
     if (ok && version != 0 && version != 1)
         ok = err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version);
+    t->source = arena_str(a, t->source);
+    t->rewrites = arena_str(a, t->rewrites);
+    t->extensions = arena_str(a, t->extensions);
     arena_deinit(&scratch);
     return ok || err_wrap(err, "thanos");
 }

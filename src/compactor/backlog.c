@@ -8,9 +8,7 @@
 
 void backlog_init(struct backlog *b, const struct block_group *g)
 {
-    *b = (struct backlog){ .v = mem_alloc_array(g->n + 1, sizeof *b->v), .n = g->n, .made = mem_alloc_array(2 * g->n + 1, sizeof *b->made) };
-    if (g->n)
-        memcpy(b->v, g->v, g->n * sizeof *b->v);
+    *b = (struct backlog){ .v = mem_dup(g->v, g->n * sizeof *g->v), .n = g->n, .made = mem_alloc_array(2 * g->n, sizeof *b->made) };
 }
 
 void backlog_deinit(struct backlog *b)
@@ -21,8 +19,8 @@ void backlog_deinit(struct backlog *b)
 
 static size_t drop_planned(struct backlog *b, const struct plan *p)
 {
-    size_t n = 0, first = b->n;
-    for (size_t i = 0, k = 0; i < b->n; i++) {
+    size_t n = 0, k = 0, first = b->n;
+    for (size_t i = 0; i < b->n; i++) {
         if (k < p->n && b->v[i] == p->v[k]) {
             first = first < n ? first : n;
             k++;

@@ -5,8 +5,6 @@
 #include "compactor/plan.h"
 #include "model/duration.h"
 
-#include <stdlib.h>
-
 #define PARTIAL_AGE_MS (48 * INT64_C(3600000)) /* untouched for so long: given up */
 
 bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const char *reason, struct str details, struct err *err)
@@ -22,9 +20,10 @@ bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const
 
 /* ---- retention ---- */
 
-static size_t resolution_index(int64_t resolution_ms)
+static int64_t retention_ms(const struct compactor *c, const struct bucket_block *b)
 {
-    return resolution_ms == RESOLUTION_RAW ? 0 : resolution_ms == RESOLUTION_5M ? 1 : 2;
+    const int64_t resolution_ms = b->thanos.resolution_ms;
+    return c->o.retention_ms[resolution_ms == RESOLUTION_RAW ? 0 : resolution_ms == RESOLUTION_5M ? 1 : 2];
 }
 
 /* A block whose coarser copy is still to be made stays: what is to be kept longer would be lost with it. */
@@ -36,7 +35,7 @@ static bool is_awaited(const struct compactor *c, const struct block_group *g, c
 
 bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms now)
 {
-    int64_t keep_ms = c->o.retention_ms[resolution_index(b->thanos.resolution_ms)];
+    int64_t keep_ms = retention_ms(c, b);
     return keep_ms > 0 && !b->marked[MARK_DELETION] && now - b->meta.maxt > keep_ms;
 }
 
@@ -46,7 +45,7 @@ static bool expire(struct compactor *c, const struct block_group *g, const struc
         return true;
     struct buf text = { 0 };
     buf_c(&text, "block exceeding retention of ");
-    duration_write(&text, c->o.retention_ms[resolution_index(b->thanos.resolution_ms)]);
+    duration_write(&text, retention_ms(c, b));
     log_info("applying retention: marking block for deletion", LOG_CSTR("block", b->ulid.text));
     bool ok = mark(c, &b->ulid, MARK_DELETION, "", buf_view(&text), err);
     buf_deinit(&text);

@@ -6,8 +6,6 @@
 
 #include "base/mem.h"
 
-#include <stdlib.h>
-
 #define HOUR_MS INT64_C(3600000)
 
 const int64_t plan_ranges_ms[PLAN_LEVELS] = { HOUR_MS, 2 * HOUR_MS, 8 * HOUR_MS, 48 * HOUR_MS, 336 * HOUR_MS };

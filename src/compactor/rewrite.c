@@ -9,51 +9,38 @@
 
 #include "block/file.h"
 #include "block/index/reader.h"
-#include "json/reader.h"
+#include "http/json_members.h"
 #include "json/writer.h"
 
 /* ---- what was done before ---- */
 
-/* Goes on to the next member of this name. */
-static bool find_member(struct json_reader *r, struct str name)
-{
-    struct str key;
-    while (jr_member(r, &key)) {
-        if (str_eq(key, name))
-            return true;
-        jr_skip(r);
-    }
-    return false;
-}
+struct search {
+    struct str text;
+    bool found;
+};
 
-static bool has_request(struct json_reader *r, struct str text)
+static bool read_deletion(struct json_reader *r, void *into)
 {
-    struct str id;
-    bool found = false;
-    if (jr_peek(r) != JR_ARRAY) {
-        jr_skip(r);
-        return false;
-    }
-    jr_array(r);
-    while (jr_element(r) && jr_object(r))
-        while (find_member(r, STR("request_id")))
-            found |= jr_str(r, &id) && str_eq(id, text);
-    return found;
+    struct search *s = into;
+    struct str id = STR_EMPTY;
+    bool ok = members_read(r, (const struct json_member[]){ { "request_id", .text = &id }, { 0 } }, 0);
+    s->found |= id.n > 0 && str_eq(id, s->text);
+    return ok;
 }
 
 static bool was_applied(struct str rewrites, struct str text)
 {
+    struct search s = { .text = text };
+    const struct json_member rewrite[] = { { "deletions_applied", .each = read_deletion, .into = &s }, { 0 } };
     struct json_reader r;
     struct arena a;
-    bool found = false;
     arena_init(&a, ARENA_NO_LIMIT);
     json_reader_init(&r, rewrites, &a);
     jr_array(&r);
-    while (jr_element(&r) && jr_object(&r))
-        while (find_member(&r, STR("deletions_applied")))
-            found |= has_request(&r, text);
+    while (jr_element(&r))
+        members_read(&r, rewrite, MEMBERS_LENIENT);
     arena_deinit(&a);
-    return found;
+    return s.found;
 }
 
 static void put_matchers(struct json_writer *w, const struct matchers *ms)

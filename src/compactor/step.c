@@ -5,7 +5,6 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "block/block.h"
 #include "block/compact.h"
 #include "block/file.h"
 #include "compactor/penalty.h"

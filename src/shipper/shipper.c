@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "block/file.h"
-#include "json/reader.h"
+#include "http/json_members.h"
 
 #include <stdlib.h>
 
@@ -94,32 +94,35 @@ bool shipper_is_stuck(struct shipper *s, const struct ulid *u)
 
 /* ---- the file ---- */
 
-static bool read_uploaded(struct str text, struct done_list *out, struct err *err)
+static bool read_name(struct json_reader *r, void *into)
+{
+    struct str name;
+    struct ulid u;
+    if (!jr_str(r, &name))
+        return false;
+    if (!ulid_parse(name, &u))
+        return jr_fail(r, "\"%.*s\" is no block", STR_ARG(name));
+    add(into, (struct done){ .ulid = u, .uploaded = true });
+    return true;
+}
+
+/* *out is sorted; false: and empty. */
+static bool read_list(struct fs *fs, struct str path, struct buf *text, struct done_list *out, struct err *err)
 {
     struct arena a;
-    struct json_reader r;
-    struct str key, name;
-    struct ulid u;
     int64_t version = 0;
+    const struct json_member members[] = {
+        { "version", .number = &version },
+        { "uploaded", .each = read_name, .into = out, .how = MEMBERS_LENIENT },
+        { 0 },
+    };
     arena_init(&a, ARENA_NO_LIMIT);
-    json_reader_init(&r, text, &a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
-        if (str_eq(key, STR("version"))) {
-            jr_i64(&r, &version);
-        } else if (str_eq(key, STR("uploaded")) && jr_peek(&r) == JR_ARRAY) {
-            jr_array(&r);
-            while (jr_element(&r) && jr_str(&r, &name))
-                if (ulid_parse(name, &u))
-                    add(out, (struct done){ .ulid = u, .uploaded = true });
-                else
-                    jr_fail(&r, "\"%.*s\" is no block", STR_ARG(name));
-        } else {
-            jr_skip(&r);
-        }
-    }
-    bool ok = jr_finish(&r, err) && (version == 1 || err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version));
+    bool ok = fs_read_file(fs, path, FILE_BYTES_MAX, text, err) && members_parse(&a, buf_view(text), members, 0, err) &&
+              (version == 1 || err_set(err, ERR_INVALID, "unexpected meta file version %lld", (long long)version));
     arena_deinit(&a);
+    if (!ok)
+        out->n = 0;
+    sort(out);
     return ok;
 }
 
@@ -128,9 +131,7 @@ bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *u)
     struct buf text = { 0 };
     struct done_list l = { 0 };
     struct err ignored;
-    bool read = fs_read_file(fs, path, FILE_BYTES_MAX, &text, &ignored) && read_uploaded(buf_view(&text), &l, &ignored);
-    sort(&l);
-    bool lacks = read && !find(&l, u);
+    bool lacks = read_list(fs, path, &text, &l, &ignored) && !find(&l, u);
     mem_free(l.v);
     buf_deinit(&text);
     return lacks;
@@ -139,13 +140,8 @@ bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *u)
 static void load(struct shipper *s)
 {
     struct err err = { 0 };
-    struct done_list found = { 0 };
-    if (fs_read_file(s->o.fs, s->file, FILE_BYTES_MAX, &s->written, &err) && read_uploaded(buf_view(&s->written), &found, &err)) {
-        s->done = found;
-        sort(&s->done);
+    if (read_list(s->o.fs, s->file, &s->written, &s->done, &err))
         return;
-    }
-    mem_free(found.v);
     buf_reset(&s->written);
     if (err.code != ERR_NOT_FOUND)
         log_warn("The list of shipped blocks cannot be read; the bucket is asked for each", LOG_STR("file", s->file), LOG_ERR(&err));
