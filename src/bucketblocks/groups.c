@@ -58,6 +58,7 @@ static int by_key(const void *a, const void *b)
 
 void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, size_t n, const struct str_list *without)
 {
+    ASSERT(gs->n == 0); /* what it has would point into an arena that is begun again */
     arena_init(&gs->arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < n; i++) {
         struct labels ls = without->n ? labels_without(&gs->arena, v[i]->thanos.labels, without) : v[i]->thanos.labels;
@@ -95,6 +96,7 @@ static bool has_all_sources(const struct block_meta *more, const struct block_me
 
 const struct bucket_block *block_group_covers(const struct block_group *g, const struct bucket_block *b)
 {
+    ASSERT(b->thanos.resolution_ms == g->resolution_ms); /* a coarser copy has the same sources */
     size_t count = b->meta.sources_count;
     for (size_t i = 0; i < g->n && count > 0; i++) {
         const struct bucket_block *c = g->v[i];

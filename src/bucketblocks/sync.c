@@ -70,6 +70,7 @@ static void add_reading(struct readings *r, struct bucket *bucket, struct bucket
 
 static void decode_meta(struct bucket_block *b, struct str json)
 {
+    ASSERT(b->state == BLOCK_UNREAD); /* S1 */
     struct err err = { 0 };
     bool present;
     bool ok = block_meta_decode(json, &b->meta, &err) && thanos_meta_read(&b->meta, &b->texts, &b->thanos, &present, &err);
@@ -86,6 +87,7 @@ static void decode_meta(struct bucket_block *b, struct str json)
 /* A mark that cannot be read: it keeps from compacting, but not from living. */
 static void decode_mark(struct bucket_block *b, int mark, struct str json)
 {
+    ASSERT(!b->marked[mark]); /* O4: one that is known is not read again */
     struct json_reader r;
     struct arena a;
     struct str key, details = STR_EMPTY;
@@ -113,6 +115,7 @@ static void decode_mark(struct bucket_block *b, int mark, struct str json)
 static void read_one(void *job, size_t i)
 {
     struct reading *r = &((struct reading *)job)[i];
+    ASSERT(r->err.code == ERR_NONE); /* each is read once */
     struct buf json = { 0 };
     const char *file = r->mark < 0 ? NAME_META : block_mark_names[r->mark];
     size_t limit = r->mark < 0 ? META_BYTES_MAX : MARK_BYTES_MAX;

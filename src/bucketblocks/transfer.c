@@ -206,6 +206,7 @@ static void mark_encode(const struct ulid *u, enum block_mark mark, struct str r
 bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark mark, struct str reason, struct str details, wall_ms now,
                        bool *added, struct err *err)
 {
+    ASSERT(mark < BLOCK_MARKS);
     struct buf json = { 0 };
     bool there;
     struct str name = PATH("%s/%s", u->text, block_mark_names[mark]);
@@ -222,6 +223,7 @@ bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark m
 
 bool bucket_block_unmark(struct bucket *b, const struct ulid *u, enum block_mark mark, struct err *err)
 {
+    ASSERT(mark < BLOCK_MARKS);
     bool ok = bucket_remove(b, PATH("%s/%s", u->text, block_mark_names[mark]), err);
     return ok || err_wrap(err, "take back the mark of block %s", u->text);
 }

@@ -24,6 +24,7 @@ static struct aside *find(struct compactor *c, struct str what)
 
 static void drop(struct compactor *c, struct aside *a)
 {
+    ASSERT(a >= c->aside && a < c->aside + c->aside_count);
     struct str what = buf_view(&a->what);
     metric_vec_remove(c->stats.aside, &what);
     buf_deinit(&a->what);

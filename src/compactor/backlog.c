@@ -28,12 +28,14 @@ static size_t drop_planned(struct backlog *b, const struct plan *p)
             b->v[n++] = b->v[i];
         }
     }
+    ASSERT(k == p->n); /* a plan has blocks of the group, in its order */
     b->n = n;
     return first;
 }
 
 void backlog_play(struct backlog *b, const struct plan *p)
 {
+    ASSERT(p->n > 0);
     struct bucket_block *result = &b->made[b->made_count++];
     *result = (struct bucket_block){ .state = BLOCK_UNREAD, .meta = p->v[0]->meta };
     result->meta.stats.tombstones = 0;

@@ -41,6 +41,7 @@ bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms
 
 static bool expire(struct compactor *c, const struct block_group *g, const struct bucket_block *b, wall_ms now, struct err *err)
 {
+    ASSERT(b->state == BLOCK_WHOLE); /* its age is in its meta.json */
     if (!is_expired(c, b, now) || is_awaited(c, g, b))
         return true;
     struct buf text = { 0 };
@@ -82,6 +83,7 @@ static bool is_given_up(const struct bucket_block *b, wall_ms now)
 /* Whether all that went into the block is in others that are whole; those that are themselves replaced do not count. */
 static bool is_elsewhere(const struct compactor *c, const struct bucket_block *b)
 {
+    ASSERT(b->meta.sources_count > 0); /* G1: else it would be elsewhere without a look */
     for (size_t i = 0; i < b->meta.sources_count; i++) {
         bool found = false;
         for (size_t k = 0; !found && k < c->all.n; k++) {
@@ -122,6 +124,7 @@ bool clean_bucket(struct compactor *c, struct err *err)
             return false;
         if (is_spared(c, b))
             continue;
+        ASSERT(b->marked[MARK_DELETION] || b->state == BLOCK_PARTIAL); /* G1: nothing else is ever removed */
         counter_add(&c->stats.partial_removals, given_up);
         if (bucket_block_remove(c->o.bucket, &b->ulid, &why)) {
             counter_add(&c->stats.blocks_cleaned, 1);

@@ -130,6 +130,7 @@ static bool compact_all(struct compactor *c, struct err *err)
 
 static void add_downsamples(struct compactor *c, const struct block_group *g, struct jobs *js)
 {
+    ASSERT(g->resolution_ms == RESOLUTION_RAW || g->resolution_ms == RESOLUTION_5M);
     const struct block_group *coarser = view_coarser(c, g);
     for (size_t i = 0; i < g->n; i++) {
         struct job j = job_of(c, g, g->v[i]);

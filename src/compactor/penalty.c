@@ -18,6 +18,7 @@ static const struct raw_sample *seek(struct replica *r, bool began, int64_t last
 
 void penalty_merge(const struct raw_samples *a, const struct raw_samples *b, struct arena *arena, struct raw_samples *out)
 {
+    ASSERT(out != a && out != b);
     struct replica r[2] = { { .samples = a }, { .samples = b } };
     int64_t last = 0;
     int chosen = -1;

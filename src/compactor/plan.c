@@ -16,6 +16,7 @@ const int64_t plan_ranges_ms[PLAN_LEVELS] = { HOUR_MS, 2 * HOUR_MS, 8 * HOUR_MS,
 
 static struct plan plan_of(enum plan_kind kind, struct bucket_block *const *v, size_t n)
 {
+    ASSERT(n >= (kind == PLAN_OVERLAP ? 2u : 1u));
     return (struct plan){ kind, mem_dup(v, n * sizeof(struct bucket_block *)), n };
 }
 
@@ -98,6 +99,7 @@ static bool is_ripe(struct bucket_block *const *v, size_t n, int64_t range, int6
 
 static struct plan full_window(struct bucket_block *const *v, size_t n, int64_t range)
 {
+    ASSERT(n > 0);
     int64_t newest_mint = v[n - 1]->meta.mint;
     for (size_t i = 0, to, from, count; i < n; i = to) {
         int64_t end = window_start(v[i]->meta.mint, range) + range;
@@ -133,6 +135,7 @@ static struct plan next(struct bucket_block *const *v, size_t n, struct bucket_b
     size_t count = overlapping(open, open_count, &from);
     if (count > 0)
         return plan_of(PLAN_OVERLAP, open + from, count);
+    ASSERT(is_excluded(v[n - 1]) || open[open_count - 1] == v[n - 1]); /* P2 */
     if (!is_excluded(v[n - 1]))
         open_count--;
     for (int level = 1; n > 1 && level <= level_max; level++) {

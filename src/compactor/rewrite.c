@@ -100,6 +100,7 @@ static struct due_rules due(struct arena *a, const struct compactor *c, const st
 
 static struct str rewrites_with(struct arena *a, const struct bucket_block *b, const struct due_rules *d)
 {
+    ASSERT(d->n > 0);
     struct buf out = { 0 };
     struct json_writer w;
     struct str old = str_trim(b->thanos.rewrites);
@@ -127,6 +128,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
 /* Whether the index has any of the series. */
 static bool has_series(const struct index_reader *ix, const struct due_rules *d, bool *any, struct err *err)
 {
+    ASSERT(!d->whole); /* each rule has matchers left */
     struct arena a;
     bool ok = true;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -169,6 +171,7 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
 {
     const struct due_rules *d = arg;
     bool changed;
+    ASSERT(!d->whole); /* a rule without matchers marks the block instead */
     for (size_t i = 0; i < d->n; i++)
         if (!block_delete(block, &d->v[i].rest, INT64_MIN, INT64_MAX, &changed, err))
             return false;
@@ -177,6 +180,7 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
 
 static bool rewrite(struct compactor *c, const struct block_group *g, struct bucket_block *b, struct due_rules *d, struct arena *a, struct err *err)
 {
+    ASSERT(!b->marked[MARK_DELETION]); /* its successor would bring it back */
     struct job j = job_of(c, g, b);
     struct str rewrites = rewrites_with(a, b, d);
     bool any = false;

@@ -52,6 +52,7 @@ static bool fetch(struct work *w, struct err *err)
 {
     struct fs *fs = w->c->o.fs;
     for (size_t i = 0; i < w->n; i++) {
+        ASSERT(w->v[i]->state == BLOCK_WHOLE); /* no stand-in of the backlog */
         const struct ulid *u = &w->v[i]->ulid;
         if (is_stopped(w->c, err) || !bucket_block_download(w->c->o.bucket, u, fs, block_dir(w, u), err))
             return false;
@@ -108,6 +109,7 @@ static void count_one(struct metric_vec *by_resolution, int64_t resolution_ms)
 
 static bool compact(struct work *w, bool vertical, struct err *err)
 {
+    ASSERT(!vertical || w->c->o.vertical); /* G2 */
     struct compactor *c = w->c;
     const struct compact_options o = { .merge = c->o.penalty ? penalty_merge : NULL, .keeps_all = true, .stop = &c->stopped };
     struct ulid u = ulid_new(c->o.now(), &w->job->rng);
@@ -163,6 +165,7 @@ static bool is_forbidden(const struct compactor *c, const struct block_group *g,
 /* Aggregates cannot be merged: such blocks stay as they are. */
 static bool exclude_aggregates(struct compactor *c, const struct plan *p, struct err *err)
 {
+    ASSERT(c->o.vertical); /* G2 */
     for (size_t i = 0; i < p->n; i++)
         if (!mark(c, &p->v[i]->ulid, MARK_NO_COMPACT, "downsample-vertical-compaction", STR("downsampled blocks overlap"), err))
             return false;
@@ -171,6 +174,7 @@ static bool exclude_aggregates(struct compactor *c, const struct plan *p, struct
 
 static bool run_plan(struct work *w, const struct plan *p, struct err *err)
 {
+    ASSERT((p->kind == PLAN_NOTHING) == (p->n == 0));
     w->v = p->v;
     w->n = p->n;
     if (p->kind == PLAN_NOTHING)
@@ -197,6 +201,7 @@ static bool can_follow(const struct plan *p)
 
 void step_compact(struct job *j)
 {
+    ASSERT(j->block == NULL);
     const struct compactor *c = j->c;
     const struct block_group *g = j->group;
     const struct plan_options o = { .level_max = c->o.level_max, .index_bytes_max = c->o.index_bytes_max };
@@ -223,6 +228,7 @@ void step_compact(struct job *j)
 
 static bool downsample(struct work *w, int64_t to_ms, struct err *err)
 {
+    ASSERT(to_ms > w->group->resolution_ms);
     struct compactor *c = w->c;
     struct downsampler d = { .from_ms = w->group->resolution_ms, .to_ms = to_ms };
     const struct compact_options o = { .rewrite = downsample_series, .arg = &d, .stop = &c->stopped };
@@ -253,6 +259,7 @@ void step_downsample(struct job *j)
 
 void step_replace(struct job *j, block_change *change, void *arg, struct str rewrites)
 {
+    ASSERT(rewrites.n > 0); /* W2: or it would be rewritten in every round */
     struct compactor *c = j->c;
     const struct bucket_block *b = j->block;
     struct work w = { .job = j, .c = c, .group = j->group, .v = &j->block, .n = 1 };
@@ -287,6 +294,7 @@ void step_clear(struct compactor *c)
 
 struct job job_of(struct compactor *c, const struct block_group *g, struct bucket_block *b)
 {
+    ASSERT(!b || b->thanos.resolution_ms == g->resolution_ms);
     struct job j = { .c = c, .group = g, .block = b };
     rng_seed(&j.rng, rng_u64(&c->rng));
     return j;

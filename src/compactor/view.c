@@ -42,6 +42,7 @@ static bool drop_copies(struct compactor *c, struct block_group *g, struct err *
             ok = mark(c, &b->ulid, MARK_DELETION, "", STR(MARK_DETAILS_OUTDATED), err);
         }
     }
+    ASSERT(!ok || n > 0); /* G1: blocks are not copies of each other in a circle */
     g->n = n;
     mem_free(is_copy);
     return ok;

@@ -58,6 +58,7 @@ static const struct done *find(const struct done_list *l, const struct ulid *u)
 
 static void add(struct done_list *l, struct done d)
 {
+    ASSERT(!(d.uploaded && d.stuck));
     MEM_RESERVE(l->v, l->capacity, l->n + 1);
     l->v[l->n++] = d;
 }
@@ -70,6 +71,7 @@ static void sort(struct done_list *l)
 static void done_with(struct shipper *s, struct done d)
 {
     lock_take(&s->lock);
+    ASSERT(!find(&s->done, &d.ulid)); /* SH1 */
     add(&s->done, d);
     sort(&s->done);
     lock_give(&s->lock);
@@ -298,6 +300,7 @@ static struct labels join_labels(struct arena *a, struct labels own, struct labe
 
 static bool upload(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now, struct err *err)
 {
+    ASSERT(m->stats.samples > 0); /* so it is not the mere name of one that cannot be read */
     struct arena a;
     struct thanos_meta t;
     struct err ignored;
@@ -322,6 +325,7 @@ static bool upload(struct shipper *s, const struct block_meta *m, struct labels 
 /* One block that is not done with. */
 static bool ship(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now, bool *uploaded, struct err *err)
 {
+    ASSERT(!*uploaded); /* one block a round */
     enum verdict v;
     if (!judge(s, m, external, &v, err))
         return false;
