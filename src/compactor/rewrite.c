@@ -103,7 +103,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
     ASSERT(d->n > 0);
     struct buf out = { 0 };
     struct json_writer w;
-    struct str old = str_trim(b->thanos.rewrites);
+    struct str old = b->thanos.rewrites;
     json_writer_init(&w, &out);
     jw_object(&w);
     jw_key_array(&w, STR("sources"));
@@ -119,7 +119,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
     }
     jw_array_end(&w);
     jw_object_end(&w);
-    struct str inner = old.n > 2 ? str_sub(old, 1, old.n - 2) : STR_EMPTY;
+    struct str inner = str_starts(old, STR("[")) ? str_trim(str_sub(old, 1, old.n - 2)) : STR_EMPTY;
     return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "", arena_str_take(a, &out).p);
 }
 
