@@ -826,6 +826,210 @@ static void the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not(void 
     buf_deinit(&message);
 }
 
+/* A user message of a few KiB that is inflated in three slices. */
+static void put_inflating(struct buf *out)
+{
+    struct buf data = { 0 }, part = { 0 }, plain = { 0 };
+    buf_fill(&data, 'x', 1100 << 10);
+    gossip_part_encode(&part, STR("sil"), buf_view(&data));
+    msg_user_header_encode(&plain, part.n);
+    buf_str(&plain, buf_view(&part));
+    buf_reset(&data);
+    lzw_encode(buf_view(&plain), &data);
+    msg_compress_encode(out, buf_view(&data));
+    buf_deinit(&data);
+    buf_deinit(&part);
+    buf_deinit(&plain);
+}
+
+static void a_step_inflates_one_slice_of_all_streams_and_only_an_error_ends_that(void **state)
+{
+    (void)state;
+    uint64_t ids[3];
+    put_inflating(&b);
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++)
+        one_stream(&o, GOSSIP_STREAM_BYTES, ids[i] = one_accept(&o, 2), buf_view(&b));
+    one_stream(&o, GOSSIP_STREAM_BYTES, ids[0], STR("more is no reason to go on"));
+    one_stream(&o, GOSSIP_STREAM_CLOSED, ids[1], STR_EMPTY);
+    one_stream(&o, GOSSIP_STREAM_CLOSED, ids[2], STR("reset"));
+    assert_int_equal(o.g->streams.count, 2);
+    static const size_t delivered[] = { 0, 1, 1 }; /* the last slice of one is short, and the next may follow it */
+    for (size_t ms = 0; ms < ARRAY_LEN(delivered); ms++) {
+        assert_int_equal(gossip_deadline(o.g).ms, o.now.ms + 1);
+        one_pass(&o, 1);
+        assert_int_equal(one_effects(&o, GOSSIP_DELIVER), delivered[ms]);
+    }
+}
+
+static void a_stream_that_ends_while_it_is_inflated_leaves_no_timer(void **state)
+{
+    (void)state;
+    const mono_ms before = gossip_deadline(o.g);
+    const uint64_t id = one_accept(&o, 2);
+    put_inflating(&b);
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+    one_stream(&o, GOSSIP_STREAM_CLOSED, id, STR("reset"));
+    assert_int_equal(gossip_deadline(o.g).ms, before.ms);
+}
+
+static void the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_are_inflated(void **state)
+{
+    (void)state;
+    const uint64_t id = one_accept(&o, 2), inflated = one_accept(&o, 2);
+    (void)one_accept(&o, 3);
+    put_inflating(&b);
+    const size_t of_others = GOSSIP_STREAMS_BYTES_MAX - b.n;
+    o.g->stream_bytes = GOSSIP_STREAMS_BYTES_MAX - 2;
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, STR("\x06\x81"));
+    assert_int_equal(o.out.count, 0);
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, STR("\xa1"));
+    assert_int_equal(one_effect(&o, GOSSIP_ABORT)->stream, id);
+    o.g->stream_bytes = of_others;
+    one_stream(&o, GOSSIP_STREAM_BYTES, inflated, buf_view(&b));
+    assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == inflated);
+    assert_true(o.g->stream_bytes == of_others && counter_get(&o.stats.streams_refused) == 2);
+}
+
+static void a_stream_is_refused_if_nobody_can_give_way_or_its_number_is_taken(void **state)
+{
+    (void)state;
+    const uint64_t first = one_accept(&o, 2);
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_STREAM_ACCEPTED, .stream = first });
+    assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == first);
+    (void)join(); /* ours do not count, and do not give way */
+    put_push_pull(&b, false, NULL, 0, STR_EMPTY);
+    for (unsigned i = 1; i < GOSSIP_STREAMS_MAX; i++)
+        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
+    buf_reset(&b);
+    put_inflating(&b);
+    one_stream(&o, GOSSIP_STREAM_BYTES, first, buf_view(&b));
+    const uint64_t late = one_accept(&o, 3);
+    assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == late);
+    assert_true(o.g->streams.count == 1 + GOSSIP_STREAMS_MAX && counter_get(&o.stats.streams_refused) == 2);
+}
+
+static void a_message_may_outlive_its_member_and_the_mesh(void **state)
+{
+    (void)state;
+    const struct str sil = STR("sil");
+    struct gossip_config config = one_config();
+    config.tcp_timeout_ms = 60000;
+    one_free(&o);
+    one_new_with(&o, &config);
+    one_crowd(&o, 0, 2, false);
+    one_command(&o, GOSSIP_BROADCAST, sil, (struct str){ (char[1000]){ 0 }, 1000 });
+    one_accuse(&o, MSG_DEAD, "n0", "n0", 1);
+    one_accuse(&o, MSG_DEAD, "n1", "n1", 1);
+    one_pass(&o, GOSSIP_TO_DEAD_MS + 5000);
+    assert_int_equal(gossip_nodes_count(o.g), 1);
+    one_stream(&o, GOSSIP_STREAM_CLOSED, 1, STR("reset"));
+    assert_true(o.g->blob_bytes > 0 && counter_get(stats_by_key(o.stats.oversized_failed, sil)) == 0);
+}
+
+static void events_of_streams_that_are_no_more_change_nothing(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    const uint64_t id = join();
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, STR_EMPTY);
+    one_stream(&o, GOSSIP_STREAM_CLOSED, id, STR_EMPTY);
+    for (enum gossip_event_kind kind = GOSSIP_STREAM_OPENED; kind <= GOSSIP_STREAM_REFUSED; kind++) {
+        one_stream(&o, kind, id, STR("x"));
+        assert_int_equal(o.out.count, 0);
+    }
+}
+
+static void two_hundred_bytes_of_a_remote_error_are_told(void **state)
+{
+    (void)state;
+    char text[201];
+    memset(text, 'x', sizeof text);
+    msg_err_encode(&b, str_of(text, sizeof text));
+    one_stream(&o, GOSSIP_STREAM_BYTES, join(), buf_view(&b));
+    assert_int_equal(one_effect(&o, GOSSIP_JOINED)->bytes.n, strlen("remote error: ") + 200);
+}
+
+static void a_ping_without_a_name_is_answered_and_an_empty_message_is_none(void **state)
+{
+    (void)state;
+    msg_ping_encode(&b, &(struct msg_ping){ .seq = 1 });
+    one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
+    assert_int_equal(wrote(false).p[0], MSG_ACK);
+    static const struct str messages[] = { STR_INIT("\x08\x81\xaaUserMsgLen\0"), STR_INIT("\x08\x81\xaaUserMsgLen\1x") };
+    for (size_t i = 0; i < ARRAY_LEN(messages); i++) {
+        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), messages[i]);
+        assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_CLOSE) && counter_get(&o.stats.received_update) == i);
+    }
+}
+
+static void a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_a_push_pull_with_it(void **state)
+{
+    (void)state;
+    one_no_probes(&o);
+    one_alive(&o, "a", 3, 1);
+    one_alive(&o, "suspect", 4, 1);
+    one_accuse(&o, MSG_SUSPECT, "suspect", "a", 1);
+    (void)dial_for(GOSSIP_JOIN, 1);
+    one_command(&o, GOSSIP_BROADCAST, STR("sil"), (struct str){ (char[1000]){ 0 }, 1000 });
+    const uint64_t id = dial_for(GOSSIP_COMPARE, 0);
+    assert_true(o.out.count == 1 && gossip_addr_eq(o.out.effects[0].addr, one_addr(3)));
+    one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
+    one_state(&o, id, STR_EMPTY);
+    (void)wrote(true);
+    assert_false(written.header.join);
+    put_push_pull(&b, false, NULL, 0, STR_EMPTY);
+    one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+    assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_CLOSE)->stream == id); /* nobody waits for it */
+}
+
+static void push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nobody_waits_for_them(void **state)
+{
+    (void)state;
+    one_no_probes(&o);
+    one_tocsin(&o, "a", 2);
+    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    one_alive(&o, "a", 2, 2);
+    for (int i = 0; i < 2; i++) {
+        while (!one_effect(&o, GOSSIP_DIAL))
+            one_pass(&o, gossip_deadline(o.g).ms - o.now.ms);
+        one_stream(&o, GOSSIP_STREAM_CLOSED, one_effect(&o, GOSSIP_DIAL)->stream, STR("reset"));
+        one_expect_log(&o, LOG_DEBUG, "Push/Pull with 10.0.0.2:9094 failed: reset");
+        assert_int_equal(o.out.count, 1);
+    }
+}
+
+static void an_interval_of_zero_means_no_push_pulls(void **state)
+{
+    (void)state;
+    for (int64_t interval_ms = 0; interval_ms < 2; interval_ms++) {
+        struct gossip_config config = one_config();
+        config.pushpull_interval_ms = interval_ms;
+        one_free(&o);
+        one_new_with(&o, &config);
+        one_alive(&o, "a", 2, 1);
+        one_pass(&o, 100);
+        assert_int_equal(o.g->streams.count, 100 * interval_ms);
+    }
+}
+
+static void a_new_keyring_takes_the_place_of_the_old_one(void **state)
+{
+    (void)state;
+    const struct str keys[] = { STR("0123456789abcdef"), STR("fedcba9876543210") };
+    struct err err;
+    start_sealed("", true);
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+        const struct seal theirs = { .keyring = gossip_keyring_of(&keys[1], 1, &err), .nonce = count_nonce };
+        one_step(&o, &(struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = gossip_keyring_of(&keys[i], 1, &err) });
+        buf_reset(&b);
+        packet_seal(&theirs, &o.scratch, &b, STR("\x08\x0a\1k"), false);
+        one_packet(&o, one_addr(2), buf_view(&b));
+        assert_true(one_effects(&o, GOSSIP_DELIVER) == i && counter_get(&o.stats.packets_dropped_crypt) == 1);
+        gossip_keyring_free(theirs.keyring);
+    }
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -865,6 +1069,18 @@ int main(void)
         T(a_message_is_read_byte_by_byte_through_every_layer),
         T(a_stream_that_cannot_be_read_is_counted_by_its_layer_and_answered_if_that_is_an_outer_one),
         T(the_largest_sizes_are_waited_for_and_what_was_unwrapped_is_not),
+        T(a_step_inflates_one_slice_of_all_streams_and_only_an_error_ends_that),
+        T(a_stream_that_ends_while_it_is_inflated_leaves_no_timer),
+        T(the_stream_is_cut_whose_bytes_pass_the_bound_of_all_as_they_come_or_are_inflated),
+        T(a_stream_is_refused_if_nobody_can_give_way_or_its_number_is_taken),
+        T(a_message_may_outlive_its_member_and_the_mesh),
+        T(events_of_streams_that_are_no_more_change_nothing),
+        T(two_hundred_bytes_of_a_remote_error_are_told),
+        T(a_ping_without_a_name_is_answered_and_an_empty_message_is_none),
+        T(a_comparison_passes_over_suspects_and_is_kept_from_a_member_only_by_a_push_pull_with_it),
+        T(push_pulls_of_the_interval_and_with_who_is_back_are_no_joins_and_nobody_waits_for_them),
+        T(an_interval_of_zero_means_no_push_pulls),
+        T(a_new_keyring_takes_the_place_of_the_old_one),
     };
     crypto_init();
     int failed = cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,8 @@
 /* A mesh's configuration, its start, and the list of its effects. */
 #include "unit/gossip/one_node.h"
 
+#include "crypto/aead.h"
+
 static struct one o;
 
 static void a_configuration_is_taken_up_to_its_bounds(void **state)
@@ -89,12 +91,84 @@ static void an_event_logs_sixteen_lines_of_511_bytes_at_most(void **state)
     one_free(&o);
 }
 
+static void no_nonce(void *arg, uint8_t nonce[12])
+{
+    (void)arg;
+    memset(nonce, 0, 12);
+}
+
+static void keys_need_a_source_of_nonces_and_are_taken_before_the_start(void **state)
+{
+    (void)state;
+    struct gossip_config config = one_config();
+    struct gossip_stats stats = { 0 };
+    struct gossip_out out = { 0 };
+    struct err err;
+    struct gossip_keyring *keyring = config.keyring = gossip_keyring_of(&STR("0123456789abcdef"), 1, &err);
+    assert_null(gossip_new(&config, &stats, &err));
+    assert_string_equal(err.text, "encryption without a source of nonces");
+    config.keyring = NULL;
+    config.nonce = no_nonce;
+    struct gossip *g = gossip_new(&config, &stats, &err);
+    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring }, &out);
+    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
+    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_PACKET, .bytes = STR("\x08\x0a\1k") }, &out);
+    assert_int_equal(counter_get(&stats.packets_dropped_crypt), 1);
+    gossip_free(g);
+    gossip_free(NULL);
+    gossip_out_deinit(&out);
+    gossip_out_deinit(&out);
+}
+
+static void the_texts_of_a_configuration_are_copied(void **state)
+{
+    (void)state;
+    char texts[] = "namemetalabel";
+    struct gossip_config config = one_config();
+    struct gossip_stats stats = { 0 };
+    struct gossip_out out = { 0 };
+    struct gossip_member m;
+    struct err err;
+    config.name = str_of(texts, 4);
+    config.meta = str_of(texts + 4, 4);
+    config.label = str_c(texts + 8);
+    struct gossip *g = gossip_new(&config, &stats, &err);
+    memset(texts, 0, sizeof texts);
+    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
+    gossip_node_at(g, 0, &m);
+    assert_true(str_eq(m.name, STR("name")) && str_eq(m.meta, STR("meta")) && m.is_self && !m.tocsin);
+    gossip_step(g, (mono_ms){ 1 }, &(struct gossip_event){ .kind = GOSSIP_PACKET, .bytes = STR("\xf4\5label\x08\x0a\1k") }, &out);
+    assert_int_equal(out.effects[1].kind, GOSSIP_DELIVER);
+    gossip_free(g);
+    gossip_out_deinit(&out);
+}
+
+static void a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t at_ms;
+        unsigned taken;
+    } bursts[] = { { 0, 3 }, { 9, 0 }, { 10, 1 }, { 29, 1 }, { 30, 1 }, { 1000, 3 } };
+    mono_ms ration = { 0 };
+    for (size_t i = 0; i < ARRAY_LEN(bursts); i++) {
+        unsigned taken = 0;
+        for (int k = 0; k < 5; k++)
+            taken += ration_take(&ration, (mono_ms){ bursts[i].at_ms }, 10, 3);
+        assert_int_equal(taken, bursts[i].taken);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_configuration_is_taken_up_to_its_bounds),
         cmocka_unit_test(nothing_is_taken_before_the_start_and_effects_stay_until_the_reset),
         cmocka_unit_test(an_event_logs_sixteen_lines_of_511_bytes_at_most),
+        cmocka_unit_test(keys_need_a_source_of_nonces_and_are_taken_before_the_start),
+        cmocka_unit_test(the_texts_of_a_configuration_are_copied),
+        cmocka_unit_test(a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most),
     };
+    crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -343,6 +343,19 @@ static void an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end(void 
     buf_deinit(&wire);
 }
 
+static void a_stream_may_have_64_kib_around_the_longest_state(void **state)
+{
+    (void)state;
+    const struct seal s = seal_of("", "");
+    struct stream_reader r = { .accepted = true };
+    buf_str(&r.raw, STR("\x06\x81\xdb\x7f\0\0\0")); /* a key that never ends */
+    buf_fill(&r.raw, 'x', GOSSIP_STREAM_BYTES_MAX + 65536 - r.raw.n);
+    assert_int_equal(trickle(&r, &s, STR("x")), STREAM_BAD);
+    assert_string_equal(r.why, "too long");
+    stream_reader_deinit(&r);
+    stream_reader_deinit(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -358,6 +371,7 @@ int main(void)
         cmocka_unit_test(a_key_file_has_sixty_four_keys_at_most_of_64_characters),
         cmocka_unit_test(a_state_is_walked_past_unknown_fields_and_up_to_damage),
         cmocka_unit_test(an_encrypted_stream_that_came_in_pieces_is_inflated_to_its_end),
+        cmocka_unit_test(a_stream_may_have_64_kib_around_the_longest_state),
     };
     crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);

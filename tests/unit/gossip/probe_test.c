@@ -533,6 +533,81 @@ static void strangers_get_twenty_packets_at_once_and_twenty_a_second(void **stat
     }
 }
 
+static void others_are_asked_to_ping_the_very_node_and_both_questions_carry_news(void **state)
+{
+    (void)state;
+    struct msg_indirect_ping m;
+    const struct gossip_addr a = one_addr(2), self = one_addr(1);
+    one_alive(&o, "a", 2, 1);
+    one_pass(&o, 999);
+    one_alive(&o, "a", 2, 2);
+    timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
+    one_forget(&o);
+    one_pass(&o, 1);
+    assert_true(o.packets_count == 1 && one_sent(&o, MSG_PING) == 1 && one_sent(&o, MSG_ALIVE) == 1);
+    one_pass(&o, 499);
+    one_alive(&o, "b", 3, 1);
+    one_forget(&o);
+    one_pass(&o, 1);
+    assert_true(o.packets_count == 1 && gossip_addr_eq(o.sent[0].to, one_addr(3)) && one_sent(&o, MSG_ALIVE) > 0);
+    assert_true(msg_indirect_ping_decode(buf_view(&o.sent[0].body), &m));
+    assert_true(str_eq(m.target, str_of((const char *)a.ip, 4)) && str_eq(m.source_addr, str_of((const char *)self.ip, 4)));
+    assert_true(m.source_port == 9094 && str_eq(m.source_node, STR("self")));
+}
+
+static void nacks_and_a_missed_tick_do_not_count_for_the_next_round(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    const uint32_t seq = until_ping();
+    one_alive(&o, "b", 3, 1);
+    one_pass(&o, 500);
+    nack(seq);
+    one_forget(&o);
+    one_pass(&o, 500); /* the tick that comes with the end of the round */
+    assert_true(o.g->health == 0 && sent_ping().seq == seq + 1);
+    ack(seq + 1);
+    assert_int_equal(one_sent(&o, MSG_PING), 1);
+    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_forget(&o);
+    (void)until_ping();
+    one_alive(&o, "c", 4, 1);
+    one_pass(&o, 1000);
+    assert_int_equal(o.g->health, 1);
+}
+
+static void a_probe_timeout_longer_than_the_round_is_cut_to_it(void **state)
+{
+    (void)state;
+    struct gossip_config config = one_config();
+    config.probe_timeout_ms = 5000;
+    one_free(&o);
+    one_new_with(&o, &config);
+    one_alive(&o, "a", 2, 1);
+    (void)until_ping();
+    one_pass(&o, 1000);
+    assert_true(one_node_state(&o, "a") == GOSSIP_SUSPECT && o.g->health == 1);
+}
+
+static void a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news(void **state)
+{
+    (void)state;
+    static const char name[GOSSIP_NAME_BYTES_MAX + 1];
+    struct buf b = { 0 };
+    struct msg_nack m;
+    one_no_probes(&o);
+    for (size_t n = sizeof name; n >= GOSSIP_NAME_BYTES_MAX; n--, buf_reset(&b)) {
+        msg_indirect_ping_encode(&b, &(struct msg_indirect_ping){ .node = { name, n }, .target = STR("\x0a\0\0\x08"), .seq = 5, .nack = true });
+        one_packet(&o, one_addr(3), buf_view(&b));
+        assert_int_equal(o.sent_count, n == GOSSIP_NAME_BYTES_MAX);
+    }
+    assert_true(gossip_addr_eq(o.sent[0].to, one_addr(8))); /* without a port: ours */
+    one_forget(&o);
+    one_pass(&o, 500);
+    assert_true(msg_nack_decode(buf_view(&o.sent[0].body), &m) && m.seq == 5 && one_sent(&o, MSG_ALIVE) == 1);
+    buf_deinit(&b);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -563,6 +638,10 @@ int main(void)
         T(every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps),
         T(answers_carry_news_only_to_the_senders_host_or_a_member),
         T(strangers_get_twenty_packets_at_once_and_twenty_a_second),
+        T(others_are_asked_to_ping_the_very_node_and_both_questions_carry_news),
+        T(nacks_and_a_missed_tick_do_not_count_for_the_next_round),
+        T(a_probe_timeout_longer_than_the_round_is_cut_to_it),
+        T(a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

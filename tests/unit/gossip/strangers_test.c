@@ -243,6 +243,61 @@ static void a_version_of_more_than_six_bytes_is_taken_of_strangers_and_of_who_mo
     assert_true(gossip_addr_eq(address_of("b"), one_addr(6)));
 }
 
+static void only_the_last_ping_to_an_old_address_can_be_answered(void **state)
+{
+    (void)state;
+    say_that_it_moved();
+    struct msg_ping first;
+    assert_true(msg_ping_decode(buf_view(&one_sent_first(&o, MSG_PING)->body), &first));
+    assert_int_equal(o.sent_count, 1); /* who may not be there is told no news */
+    one_pass(&o, 500);
+    assert_false(strangers_ack(o.g, first.seq));
+}
+
+static void with_a_key_everybody_is_taken_at_its_word(void **state)
+{
+    (void)state;
+    struct gossip_keyring any = { 0 };
+    const struct msg_alive m = { .node = STR("a"), .vsn = { (const char *)vsn_own, VSN_BYTES } };
+    flood("f", AT_WORD);
+    o.g->seal.keyring = &any;
+    const bool admitted = strangers_admit(o.g, &m);
+    o.g->seal.keyring = NULL;
+    assert_true(admitted);
+}
+
+static void who_has_answered_waits_no_more(void **state)
+{
+    (void)state;
+    flood("f", AT_WORD);
+    one_alive(&o, "a", 5, 1);
+    assert_true(answer("a"));
+    assert_int_equal(o.g->strangers.by_name.count, 0);
+    assert_true(answer("a")); /* again: for nobody */
+    assert_int_equal(o.out.count, 0);
+    flood("g", GOSSIP_WAITING_MAX);
+    assert_int_equal(counter_get(&o.stats.nodes_refused), 0); /* its place was free */
+}
+
+static void who_knows_somebody_does_not_believe_the_member_that_it_joins(void **state)
+{
+    (void)state;
+    struct buf b = { 0 };
+    one_alive(&o, "a", 2, 1);
+    one_step(&o, &(struct gossip_event){ .kind = GOSSIP_JOIN, .addr = one_addr(2), .tag = 1 });
+    one_stream(&o, GOSSIP_STREAM_OPENED, 1, STR_EMPTY);
+    one_state(&o, 1, STR_EMPTY);
+    msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = AT_WORD });
+    for (size_t i = 0; i < AT_WORD; i++)
+        msg_node_encode(&b, &(struct msg_node){ .name = { "xxx", 1 + i },
+                                                .addr = STR("\1\2\3\4"),
+                                                .incarnation = 1,
+                                                .vsn = { (const char *)vsn_own, VSN_BYTES } });
+    one_stream(&o, GOSSIP_STREAM_BYTES, 1, buf_view(&b));
+    assert_int_equal(gossip_nodes_count(o.g), 1 + AT_WORD);
+    buf_deinit(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -262,6 +317,10 @@ int main(void)
                                         stop),
         cmocka_unit_test_setup_teardown(who_knows_nobody_believes_the_member_that_it_joins, start, stop),
         cmocka_unit_test_setup_teardown(a_version_of_more_than_six_bytes_is_taken_of_strangers_and_of_who_moves, start, stop),
+        cmocka_unit_test_setup_teardown(only_the_last_ping_to_an_old_address_can_be_answered, start, stop),
+        cmocka_unit_test_setup_teardown(with_a_key_everybody_is_taken_at_its_word, start, stop),
+        cmocka_unit_test_setup_teardown(who_has_answered_waits_no_more, start, stop),
+        cmocka_unit_test_setup_teardown(who_knows_somebody_does_not_believe_the_member_that_it_joins, start, stop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
