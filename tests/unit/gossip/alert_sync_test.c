@@ -572,6 +572,47 @@ static void of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_mos
     alert_sync_out_deinit(&out);
 }
 
+static bool encode_long(void *arg, uint64_t fingerprint, struct buf *out)
+{
+    (void)arg;
+    buf_fill(out, 'x', (size_t)fingerprint);
+    return true;
+}
+
+static void records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_already(void **state)
+{
+    (void)state;
+    static const uint64_t sizes[] = { (128 << 10) - 1, 1, 5 };
+    struct alert_sync_stats stats = { 0 };
+    struct alert_sync_out out = { 0 };
+    struct buf fetch = { 0 };
+    char name[] = "r0";
+    struct alert_sync *s = alert_sync_new(
+        &(struct alert_sync_config){ str_c(name), 1, { sides, bucket_hashes, bucket_list, expiring, lookup, encode_long } }, &stats);
+    name[0] = '?'; /* it was copied */
+    buf_str(&fetch, STR("\1\2r1\0\0\0\0"));
+    for (size_t i = 0; i < ARRAY_LEN(sizes); i++)
+        buf_le64(&fetch, sizes[i]);
+    const struct alert_sync_event events[] = {
+        { ALERT_SYNC_PEER_UP, .name = STR("r1") },
+        { .kind = ALERT_SYNC_HURRY },
+        { ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_FETCH), .bytes = buf_view(&fetch) },
+        { ALERT_SYNC_MESSAGE, .key = STR(ALERT_SYNC_NEWS), .bytes = buf_view(&fetch) },
+        { ALERT_SYNC_PEER_DOWN, .name = STR("unknown") },
+        { .kind = ALERT_SYNC_TIMER },
+        { .kind = ALERT_SYNC_TIMER },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(events); i++)
+        alert_sync_step(s, now, wall, &events[i], &out);
+    assert_true(out.count == 3 && out.msgs[1].bytes.n == 128 << 10 && str_eq(out.msgs[2].bytes, STR("xxxxx")));
+    assert_true(str_starts(out.msgs[0].bytes, STR("\1\2r0")) && counter_get(&stats.refused) == 1);
+    alert_sync_free(s);
+    alert_sync_free(NULL);
+    alert_sync_out_deinit(&out);
+    alert_sync_out_deinit(&out);
+    buf_deinit(&fetch);
+}
+
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -594,6 +635,7 @@ int main(void)
         T(peers_that_wait_are_served_in_turn),
         T(what_would_run_out_is_looked_at_4096_at_a_time),
         T(of_many_peers_each_is_asked_as_often_and_names_have_255_bytes_at_most),
+        T(records_are_cut_at_128_kib_whatever_the_list_of_messages_holds_already),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -159,6 +159,23 @@ static void a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_t
     }
 }
 
+static void the_beat_counts_from_the_start_and_the_first_change_does_not_wait(void **state)
+{
+    (void)state;
+    struct gossip_config config = one_config();
+    struct gossip_stats stats = { 0 };
+    struct gossip_out out = { 0 };
+    struct err err;
+    struct gossip *g = gossip_new(&config, &stats, &err);
+    gossip_step(g, (mono_ms){ 7 }, &(struct gossip_event){ .kind = GOSSIP_START }, &out);
+    gossip_step(g, (mono_ms){ 7 }, &(struct gossip_event){ .kind = GOSSIP_BROADCAST, .key = STR("sil") }, &out);
+    assert_true(gossip_deadline(g).ms == 207 && gauge_get(&stats.messages_queued) == 1);
+    gossip_step(g, (mono_ms){ 250 }, &(struct gossip_event){ .kind = GOSSIP_TIMER }, &out); /* late: from then on */
+    assert_int_equal(gossip_deadline(g).ms, 450);
+    gossip_free(g);
+    gossip_out_deinit(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -168,6 +185,7 @@ int main(void)
         cmocka_unit_test(keys_need_a_source_of_nonces_and_are_taken_before_the_start),
         cmocka_unit_test(the_texts_of_a_configuration_are_copied),
         cmocka_unit_test(a_ration_is_there_at_first_and_grows_again_by_one_each_interval_up_to_its_most),
+        cmocka_unit_test(the_beat_counts_from_the_start_and_the_first_change_does_not_wait),
     };
     crypto_init();
     return cmocka_run_group_tests(tests, NULL, NULL);

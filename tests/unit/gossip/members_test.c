@@ -558,6 +558,28 @@ static void a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once
     assert_int_equal(one_effects(&o, GOSSIP_LEFT), 0);
 }
 
+static void an_address_is_a_members_only_while_it_is_one_and_this_node_never_ends(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    one_accuse(&o, MSG_SUSPECT, "a", "b", 1);
+    assert_non_null(node_by_addr(o.g, one_addr(2)));
+    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    assert_null(node_by_addr(o.g, one_addr(2)));
+    members_refused(o.g, one_addr(1));
+    assert_false(o.g->self->ended);
+}
+
+static void who_has_left_is_not_reaped_itself_and_does_not_hear_that_it_lives(void **state)
+{
+    (void)state;
+    one_command(&o, GOSSIP_LEAVE, STR_EMPTY, STR_EMPTY);
+    one_pass(&o, 2 * GOSSIP_TO_DEAD_MS);
+    one_alive(&o, "self", 7, 2);
+    one_accuse(&o, MSG_DEAD, "self", "a", 5);
+    assert_true(one_node_state(&o, "self") == GOSSIP_GONE && incarnation_of("self") == 1);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -596,6 +618,8 @@ int main(void)
         T(of_four_nodes_one_accuser_takes_six_times_as_long_and_only_new_ones_are_passed_on),
         T(a_node_is_reaped_with_its_series_when_it_has_been_gone_for_more_than_thirty_seconds),
         T(a_good_bye_that_cannot_leave_is_over_after_ten_seconds_and_told_once),
+        T(an_address_is_a_members_only_while_it_is_one_and_this_node_never_ends),
+        T(who_has_left_is_not_reaped_itself_and_does_not_hear_that_it_lives),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

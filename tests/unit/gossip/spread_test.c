@@ -716,6 +716,40 @@ static void every_message_that_does_not_decode_is_counted(void **state)
     assert_int_equal(counter_get(&o.stats.packets_dropped_bad), ARRAY_LEN(bad));
 }
 
+static void a_queue_is_cut_when_it_passes_its_bound_and_every_quarter_of_an_hour(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < GOSSIP_QUEUE_MAX; i++)
+        relay(STR("x"));
+    assert_int_equal(queued(), GOSSIP_QUEUE_MAX);
+    uint64_t pruned = GOSSIP_QUEUE_MAX + 1 - GOSSIP_QUEUE_PRUNE;
+    relay(STR("x"));
+    for (int round = 0; round < 2; round++, pruned++) {
+        assert_int_equal(counter_get(&o.stats.messages_pruned), pruned);
+        relay(STR("x"));
+        one_pass(&o, GOSSIP_PRUNE_MS);
+    }
+    assert_int_equal(counter_get(&o.stats.messages_pruned), pruned);
+}
+
+static void news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_members_first(void **state)
+{
+    (void)state;
+    struct buf ack = { 0 }, ping = { 0 };
+    msg_ack_encode(&ack, &(struct msg_ack){ 0 });
+    msg_ping_encode(&ping, &(struct msg_ping){ 0 });
+    for (size_t more = 0; more < 2; more++, stop(NULL), start(NULL)) {
+        /* The compound's header, the ack, this node's alive, and two Parts of 8 bytes around their data. */
+        const size_t data = GOSSIP_PACKET_BUDGET - 2 - ack.n - (2 + o.g->membership.bytes) - 2 * (3 + 8);
+        relay(record('r', 690));
+        relay(record('r', data - 690 + more));
+        one_packet(&o, one_addr(2), buf_view(&ping));
+        assert_true(o.sent[1].type == MSG_ALIVE && o.sent_count == 4 - more);
+    }
+    buf_deinit(&ack);
+    buf_deinit(&ping);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -748,6 +782,8 @@ int main(void)
         T(two_hundred_messages_wait_for_a_member_in_order_and_flushes_slow_down),
         T(a_member_for_whom_no_stream_was_left_gets_the_next_that_ends),
         T(every_message_that_does_not_decode_is_counted),
+        T(a_queue_is_cut_when_it_passes_its_bound_and_every_quarter_of_an_hour),
+        T(news_ride_on_an_answer_as_far_as_the_packet_has_room_and_those_of_members_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
