@@ -117,6 +117,8 @@ static void thanos(void)
         block_meta_set_extra(&m, STR("thanos"), json);
     if (thanos_meta_read(&m, scenario_arena(), &t, &present, &err)) {
         assert_int_equal(present, json.n > 0);
+        block_meta_deinit(&m); /* what was read does not point into it */
+        m = (struct block_meta){ 0 };
         thanos_meta_write(&m, &t);
         assert_true(block_meta_extra(&m, STR("thanos"), &json));
         char *text = memcpy(arena_alloc(scenario_arena(), json.n + 1), json.p, json.n);
