@@ -372,6 +372,104 @@ static void mutated_traffic_does_no_harm(void **state)
     buf_deinit(&b);
 }
 
+/* ---- well-formed lies: mutated bytes seldom get past the decoders ---- */
+
+static struct rng dice;
+#define ANY(v) ((v)[rng_below(&dice, ARRAY_LEN(v))])
+static const struct str names[] = { STR_INIT("self"), STR_INIT("a"), STR_INIT("b"), STR_INIT("c"), STR_INIT("d"), STR_INIT("") };
+static const struct str ips[] = { STR_INIT("\x0a\0\0\1"), STR_INIT("\x0a\0\0\2"), STR_INIT("\x0a\0\0\2"), STR_INIT("0123456789abcdef") };
+static const struct str metas[] = { STR_INIT(""), STR_INIT(GOSSIP_META) };
+
+/* Near what the node knows of that name, or at the ends. */
+static uint32_t any_incarnation(struct str name)
+{
+    const struct node *n = node_find(o.g, name);
+    const uint32_t known = n ? n->incarnation : 1,
+                   v[] = { known, known, known + 1, known - 1, known + GOSSIP_INCARNATIONS_MAX, 0, UINT32_MAX };
+    return ANY(v);
+}
+
+static void any_message(struct buf *b, uint32_t asked)
+{
+    static const struct str versions[] = { STR_INIT("\1\5\2\0\0\0"), STR_INIT("\1\2\2\0\0\0"), STR_INIT("\1\5\2\0\0\0more") };
+    const struct str name = ANY(names);
+    const uint32_t incarnation = any_incarnation(name);
+    const uint64_t kind = rng_below(&dice, 10);
+    if (kind < 3) {
+        const struct str addr = ANY(ips), meta = ANY(metas);
+        put_alive(b, name.p, addr, meta, ANY(versions));
+        if (kind > 0) {
+            buf_reset(b);
+            msg_alive_encode(b, &(struct msg_alive){ name, addr, meta, versions[0], .incarnation = incarnation });
+        }
+    } else if (kind < 5) {
+        msg_accuse_encode(b, kind == 3 ? MSG_SUSPECT : MSG_DEAD, &(struct msg_accuse){ name, ANY(names), incarnation });
+    } else if (kind == 5) {
+        msg_ack_encode(b, &(struct msg_ack){ .seq = asked });
+    } else if (kind == 6) {
+        msg_nack_encode(b, &(struct msg_nack){ o.g->probe.seq });
+    } else if (kind == 7) {
+        msg_indirect_ping_encode(b, &(struct msg_indirect_ping){ .node = name, .target = ANY(ips), .nack = true });
+    } else if (kind == 8) {
+        msg_ping_encode(b, &(struct msg_ping){ .node = name, .source_addr = ANY(ips), .source_port = 1 });
+    } else {
+        struct msg_node m = { name, ANY(ips), .vsn = versions[0], .incarnation = incarnation };
+        m.state = (int64_t)rng_below(&dice, 5);
+        msg_push_pull_encode(b, &(struct msg_push_pull){ .nodes = 1 });
+        msg_node_encode(b, &m);
+    }
+}
+
+static struct gossip_event any_event(struct str message)
+{
+    static const enum gossip_event_kind kinds[] = {
+        GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET, GOSSIP_PACKET_FAILED,
+        GOSSIP_STREAM_ACCEPTED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_OPENED, GOSSIP_STREAM_BYTES, GOSSIP_STREAM_BYTES,
+        GOSSIP_STREAM_EOF, GOSSIP_STREAM_CLOSED, GOSSIP_STREAM_REFUSED, GOSSIP_STATE, GOSSIP_STATE, GOSSIP_BROADCAST,
+        GOSSIP_SEND, GOSSIP_JOIN, GOSSIP_COMPARE,
+    };
+    static const struct str keys[] = { STR_INIT("sil"), STR_INIT("tocsin.x") };
+    static const char record[1500];
+    struct gossip_event ev = { .kind = ANY(kinds), .addr = one_addr(2), .bytes = message };
+    const struct stream *s;
+    for (size_t at = 0, seen = 0; (s = map64_next(&o.g->streams, &at)) != NULL;)
+        if (rng_below(&dice, ++seen) == 0)
+            ev.stream = ev.tag = s->id;
+    if (ev.kind == GOSSIP_STREAM_ACCEPTED)
+        ev.stream = o.next_accept += 2;
+    if (ev.kind == GOSSIP_BROADCAST || ev.kind == GOSSIP_SEND) {
+        ev.key = ANY(keys);
+        ev.name = ANY(names);
+        ev.bytes = str_of(record, rng_below(&dice, sizeof record));
+    }
+    return ev;
+}
+
+static void well_formed_lies_in_any_order_break_no_invariant(void **state)
+{
+    (void)state;
+    static const int64_t pauses_ms[] = { 0, 0, 0, 1, 10, 100, 500 };
+    struct buf b = { 0 };
+    for (uint64_t seed = 0; seed < 8; seed++) {
+        struct gossip_config config = one_config();
+        struct msg_ping ping = { 0 };
+        config.at_word = seed % 3;
+        one_free(&o);
+        one_new_with(&o, &config);
+        rng_seed(&dice, seed);
+        for (unsigned i = 0; i < 1000; i++, buf_reset(&b), one_forget(&o)) {
+            any_message(&b, ping.seq);
+            const struct gossip_event ev = i == 800 ? (struct gossip_event){ .kind = GOSSIP_LEAVE } : any_event(buf_view(&b));
+            o.now.ms += i % 250 == 249 ? 2 * GOSSIP_TO_DEAD_MS : ANY(pauses_ms);
+            one_step(&o, &ev);
+            const struct sent *asked = one_sent_first(&o, MSG_PING);
+            assert_true(!asked || msg_ping_decode(buf_view(&asked->body), &ping));
+            assert_int_equal(one_node_state(&o, "self"), i < 800 ? GOSSIP_ALIVE : GOSSIP_GONE);
+        }
+    }
+    buf_deinit(&b);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -381,6 +479,7 @@ int main(void)
         T(malformed_push_pulls_are_neither_merged_nor_repeated),
         T(forged_deaths_are_answered_by_the_living_and_bounded),
         T(mutated_traffic_does_no_harm),
+        T(well_formed_lies_in_any_order_break_no_invariant),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
