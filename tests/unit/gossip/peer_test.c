@@ -664,6 +664,25 @@ static void a_refresh_takes_256_addresses_of_a_name(void **state)
     expect_log(LOG_DEBUG, "refresh success for 10.0.0.255:9094 why");
 }
 
+static void at_the_resolve_timeout_only_who_has_not_answered_is_joined_by_name(void **state)
+{
+    (void)state;
+    begin((const char *[]){ "quick:1", "slow:2" }, 2);
+    resolved(first(PEER_RESOLVE)->tag, true, 1, 2u);
+    wake_after(15000);
+    assert_true(count(PEER_JOIN) == 1 && count(PEER_JOIN_NAME) == 1 && first(PEER_JOIN_NAME)->port == 2);
+}
+
+static void the_end_of_one_that_is_a_member_changes_nothing(void **state)
+{
+    (void)state;
+    begin(NULL, 0);
+    member(PEER_MEMBER_JOINED, "a", 2);
+    member(PEER_MEMBER_ENDED, "a", 2);
+    assert_true(counter_get(&stats.left) == 0 && turns(2, 1).members_count == 2);
+    assert_int_equal(pass(10000, PEER_READY), 1);
+}
+
 #define T(f) cmocka_unit_test_teardown(f, stop)
 int main(void)
 {
@@ -698,6 +717,8 @@ int main(void)
         T(empty_names_are_asked_again_two_seconds_after_the_first_and_not_while_they_are),
         T(of_too_many_failed_peers_the_first_goes_and_the_others_are_tried_in_turn),
         T(a_refresh_takes_256_addresses_of_a_name),
+        T(at_the_resolve_timeout_only_who_has_not_answered_is_joined_by_name),
+        T(the_end_of_one_that_is_a_member_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -437,6 +437,7 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
         assert_true(ping.seq == seq && str_eq(ping.node, STR("a")) && str_eq(ping.source_node, STR("self")));
         msg_ack_encode(&b, &(struct msg_ack){ .seq = seq + wrong });
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+        assert_int_equal(one_effect(&o, wrong ? GOSSIP_ABORT : GOSSIP_CLOSE)->stream, id);
         one_forget(&o);
         one_pass(&o, 500);
         one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN,
