@@ -19,11 +19,11 @@ void backlog_deinit(struct backlog *b)
 
 static size_t drop_planned(struct backlog *b, const struct plan *p)
 {
-    size_t n = 0, k = 0, first = b->n;
+    size_t n = 0, k = 0, first = 0;
     for (size_t i = 0; i < b->n; i++) {
         if (k < p->n && b->v[i] == p->v[k]) {
-            first = first < n ? first : n;
-            k++;
+            if (k++ == 0)
+                first = n;
         } else {
             b->v[n++] = b->v[i];
         }
