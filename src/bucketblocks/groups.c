@@ -6,15 +6,11 @@
 
 static struct labels labels_without(struct arena *a, struct labels ls, const struct str_list *without)
 {
-    struct label *v = arena_alloc_array(a, ls.n + 1, sizeof *v);
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++) {
-        bool drop = false;
-        for (size_t k = 0; k < without->n; k++)
-            drop |= str_eq(without->v[k], ls.v[i].name);
-        if (!drop)
+    for (size_t i = 0; i < ls.n; i++)
+        if (!str_list_has(without, ls.v[i].name))
             v[n++] = ls.v[i];
-    }
     if (n == 0 && ls.n > 0)
         v[n++] = (struct label){ without->v[0], STR("deduped") };
     return (struct labels){ v, n };
@@ -62,6 +58,7 @@ static int by_key(const void *a, const void *b)
 
 void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, size_t n, const struct str_list *without)
 {
+    ASSERT(gs->n == 0); /* what it has would point into an arena that is begun again */
     arena_init(&gs->arena, ARENA_NO_LIMIT);
     for (size_t i = 0; i < n; i++) {
         struct labels ls = without->n ? labels_without(&gs->arena, v[i]->thanos.labels, without) : v[i]->thanos.labels;
@@ -99,6 +96,7 @@ static bool has_all_sources(const struct block_meta *more, const struct block_me
 
 const struct bucket_block *block_group_covers(const struct block_group *g, const struct bucket_block *b)
 {
+    ASSERT(b->thanos.resolution_ms == g->resolution_ms); /* a coarser copy has the same sources */
     size_t count = b->meta.sources_count;
     for (size_t i = 0; i < g->n && count > 0; i++) {
         const struct bucket_block *c = g->v[i];

@@ -9,51 +9,38 @@
 
 #include "block/file.h"
 #include "block/index/reader.h"
-#include "json/reader.h"
+#include "http/json_members.h"
 #include "json/writer.h"
 
 /* ---- what was done before ---- */
 
-/* Goes on to the next member of this name. */
-static bool find_member(struct json_reader *r, struct str name)
-{
-    struct str key;
-    while (jr_member(r, &key)) {
-        if (str_eq(key, name))
-            return true;
-        jr_skip(r);
-    }
-    return false;
-}
+struct search {
+    struct str text;
+    bool found;
+};
 
-static bool has_request(struct json_reader *r, struct str text)
+static bool read_deletion(struct json_reader *r, void *into)
 {
-    struct str id;
-    bool found = false;
-    if (jr_peek(r) != JR_ARRAY) {
-        jr_skip(r);
-        return false;
-    }
-    jr_array(r);
-    while (jr_element(r) && jr_object(r))
-        while (find_member(r, STR("request_id")))
-            found |= jr_str(r, &id) && str_eq(id, text);
-    return found;
+    struct search *s = into;
+    struct str id = STR_EMPTY;
+    bool ok = members_read(r, (const struct json_member[]){ { "request_id", .text = &id }, { 0 } }, 0);
+    s->found |= id.n > 0 && str_eq(id, s->text);
+    return ok;
 }
 
 static bool was_applied(struct str rewrites, struct str text)
 {
+    struct search s = { .text = text };
+    const struct json_member rewrite[] = { { "deletions_applied", .each = read_deletion, .into = &s }, { 0 } };
     struct json_reader r;
     struct arena a;
-    bool found = false;
     arena_init(&a, ARENA_NO_LIMIT);
     json_reader_init(&r, rewrites, &a);
     jr_array(&r);
-    while (jr_element(&r) && jr_object(&r))
-        while (find_member(&r, STR("deletions_applied")))
-            found |= has_request(&r, text);
+    while (jr_element(&r))
+        members_read(&r, rewrite, MEMBERS_LENIENT);
     arena_deinit(&a);
-    return found;
+    return s.found;
 }
 
 static void put_matchers(struct json_writer *w, const struct matchers *ms)
@@ -113,9 +100,10 @@ static struct due_rules due(struct arena *a, const struct compactor *c, const st
 
 static struct str rewrites_with(struct arena *a, const struct bucket_block *b, const struct due_rules *d)
 {
+    ASSERT(d->n > 0);
     struct buf out = { 0 };
     struct json_writer w;
-    struct str old = str_trim(b->thanos.rewrites);
+    struct str old = b->thanos.rewrites;
     json_writer_init(&w, &out);
     jw_object(&w);
     jw_key_array(&w, STR("sources"));
@@ -131,7 +119,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
     }
     jw_array_end(&w);
     jw_object_end(&w);
-    struct str inner = old.n > 2 ? str_sub(old, 1, old.n - 2) : STR_EMPTY;
+    struct str inner = str_starts(old, STR("[")) ? str_trim(str_sub(old, 1, old.n - 2)) : STR_EMPTY;
     return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "", arena_str_take(a, &out).p);
 }
 
@@ -140,6 +128,7 @@ static struct str rewrites_with(struct arena *a, const struct bucket_block *b, c
 /* Whether the index has any of the series. */
 static bool has_series(const struct index_reader *ix, const struct due_rules *d, bool *any, struct err *err)
 {
+    ASSERT(!d->whole); /* each rule has matchers left */
     struct arena a;
     bool ok = true;
     arena_init(&a, ARENA_NO_LIMIT);
@@ -182,6 +171,7 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
 {
     const struct due_rules *d = arg;
     bool changed;
+    ASSERT(!d->whole); /* a rule without matchers marks the block instead */
     for (size_t i = 0; i < d->n; i++)
         if (!block_delete(block, &d->v[i].rest, INT64_MIN, INT64_MAX, &changed, err))
             return false;
@@ -190,6 +180,7 @@ static bool drop_series(void *arg, struct block *block, struct err *err)
 
 static bool rewrite(struct compactor *c, const struct block_group *g, struct bucket_block *b, struct due_rules *d, struct arena *a, struct err *err)
 {
+    ASSERT(!b->marked[MARK_DELETION]); /* its successor would bring it back */
     struct job j = job_of(c, g, b);
     struct str rewrites = rewrites_with(a, b, d);
     bool any = false;

@@ -37,7 +37,8 @@ static struct stream *stream_new(struct gossip *g, uint64_t id, enum stream_role
     ASSERT(g->streams_accepted <= GOSSIP_STREAMS_MAX); /* E3 */
     if (role == STREAM_USER)
         g->user_streams++;
-    map64_put(&g->streams, id, s);
+    void *before = map64_put(&g->streams, id, s);
+    ASSERT(before == NULL);
     gtimer_in(&g->timers, &s->timer, g->now, g->config.tcp_timeout_ms);
     return s;
 }
@@ -70,9 +71,9 @@ static void stream_free(struct gossip *g, struct stream *s)
         g->user_streams--;
     if (s->accepted_push_pull)
         g->push_pulls--;
+    ASSERT(g->push_pulls <= g->streams_accepted);
     map64_remove(&g->streams, s->id);
-    if (s->blob)
-        blob_release(g, s->blob);
+    ASSERT(g->streams.count > 0 || g->stream_bytes + g->streams_accepted + g->user_streams == 0); /* the last one leaves no count behind */
     stream_reader_deinit(&s->reader);
     mem_free(s);
 }
@@ -93,16 +94,18 @@ void exchange_deinit(struct gossip *g)
 static void compared(struct gossip *g, uint64_t tag)
 {
     const struct stream *s;
-    for (size_t at = 0; tag && (s = map64_next(&g->streams, &at)) != NULL;)
+    if (!tag)
+        return;
+    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;)
         if (s->role == STREAM_PUSH_PULL && !s->join && s->tag == tag)
             return;
-    if (tag)
-        effect_add(g, GOSSIP_COMPARED)->tag = tag;
+    effect_add(g, GOSSIP_COMPARED)->tag = tag;
 }
 
 /* The end of a stream, and what it means to whoever wanted it. `why` may point into the stream. */
 static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
 {
+    ASSERT((s->blob != NULL) == (s->role == STREAM_USER)); /* O1 */
     char text[GOSSIP_ADDR_TEXT_MAX];
     struct node *n = s->node;
     struct blob *b = s->blob;
@@ -119,7 +122,6 @@ static void finish(struct gossip *g, struct stream *s, bool ok, struct str why)
     } else if (s->role == STREAM_PUSH_PULL && !ok) {
         effect_log(g, LOG_DEBUG, "Push/Pull with %.*s failed: %.*s", STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
     }
-    s->blob = NULL;
     stream_free(g, s);
     compared(g, compare);
     if (n)
@@ -141,6 +143,12 @@ static void fail(struct gossip *g, struct stream *s, struct str why)
     finish(g, s, false, why);
 }
 
+static void refuse(struct gossip *g, struct stream *s, struct str why) /* E3 */
+{
+    counter_add(&g->stats->streams_refused, 1);
+    fail(g, s, why);
+}
+
 static void timeout(struct gossip *g, struct gtimer *t)
 {
     fail(g, container_of(t, struct stream, timer), STR("i/o timeout"));
@@ -154,8 +162,7 @@ static void renew(struct gossip *g, struct stream *s)
 void exchange_abort(struct gossip *g, uint64_t id)
 {
     struct stream *s = map64_get(&g->streams, id);
-    if (!s)
-        return;
+    ASSERT(s != NULL && s->role == STREAM_PING); /* others hold a blob, or somebody waits for their end */
     effect_add(g, GOSSIP_ABORT)->stream = s->id;
     stream_free(g, s);
 }
@@ -170,6 +177,7 @@ void exchange_forget_node(struct gossip *g, const struct node *n)
 
 static void write_plain(struct gossip *g, struct stream *s, struct str plain)
 {
+    ASSERT(s->phase != STREAM_DIALLING);
     struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
     stream_seal(&g->seal, &g->scratch, &g->sealed, plain, s->role != STREAM_ACCEPTED);
     e->stream = s->id;
@@ -190,6 +198,7 @@ static bool state_has_own_keys(struct str state)
 
 static void need_state(struct gossip *g, struct stream *s)
 {
+    ASSERT(s->role == STREAM_ACCEPTED || s->role == STREAM_PUSH_PULL);
     s->phase = STREAM_STATE;
     renew(g, s);
     struct gossip_effect *e = effect_add(g, GOSSIP_NEED_STATE);
@@ -217,6 +226,7 @@ static void warn_of_size(struct gossip *g, const struct stream *s, size_t n)
 
 static void write_state(struct gossip *g, struct stream *s, bool join, struct str state)
 {
+    ASSERT(s->phase == STREAM_STATE);
     struct msg_push_pull header = { .join = join,
                                     .nodes = (int64_t)g->nodes_count,
                                     .user_state_bytes = (int64_t)state.n };
@@ -235,6 +245,7 @@ static void write_state(struct gossip *g, struct stream *s, bool join, struct st
 static bool merge(struct gossip *g, struct stream *s, const char **why)
 {
     const struct stream_reader *r = &s->reader;
+    ASSERT(r->body.n > 0 && r->body.p[0] == MSG_PUSH_PULL); /* it is whole */
     if (!members_compatible(g, r->nodes, why)) {
         counter_add(&g->stats->merges_refused, 1);
         effect_log(g, LOG_WARN, "Push/Pull not merged: %s", *why);
@@ -284,14 +295,9 @@ void exchange_join(struct gossip *g, struct gossip_addr to, uint64_t tag)
  * twice. The bound keeps a flapping network from becoming a storm of full states. */
 void exchange_heal(struct gossip *g, const struct node *n)
 {
-    g->heal_tokens += (double)(g->now.ms - g->heal_at.ms) / GOSSIP_HEALS_EVERY_MS;
-    g->heal_at = g->now;
-    if (g->heal_tokens > GOSSIP_HEALS_BURST)
-        g->heal_tokens = GOSSIP_HEALS_BURST;
-    if (g->heal_tokens < 1.0)
-        return;
-    g->heal_tokens -= 1.0;
-    push_pull_with(g, n->addr, false, 0);
+    ASSERT(n != g->self && n->state == GOSSIP_ALIVE);
+    if (ration_take(&g->heals, g->now, GOSSIP_HEALS_EVERY_MS, GOSSIP_HEALS_BURST))
+        push_pull_with(g, n->addr, false, 0);
 }
 
 /* tocsin NULL: of either kind. */
@@ -340,8 +346,6 @@ static void push_pull_tick(struct gossip *g, struct gtimer *t)
 void exchange_start(struct gossip *g)
 {
     g->push_pull_timer.fire = push_pull_tick;
-    g->heal_tokens = GOSSIP_HEALS_BURST;
-    g->heal_at = g->now;
     int64_t interval = g->config.pushpull_interval_ms;
     if (interval > 0)
         gtimer_in(&g->timers, &g->push_pull_timer, g->now,
@@ -352,6 +356,7 @@ void exchange_start(struct gossip *g)
 
 uint64_t exchange_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline)
 {
+    ASSERT(n == g->probe.node);
     struct stream *s = dial(g, STREAM_PING, n->addr);
     s->tag = seq;
     timer_arm(&g->timers, &s->timer.entry, deadline);
@@ -360,6 +365,7 @@ uint64_t exchange_ping(struct gossip *g, const struct node *n, uint32_t seq, mon
 
 bool exchange_user(struct gossip *g, struct node *n, struct blob *b)
 {
+    ASSERT(node_is_member(n)); /* the outbox of who is gone was dropped */
     if (g->user_streams >= GOSSIP_DIALS_MAX)
         return false;
     struct stream *s = dial(g, STREAM_USER, n->addr);
@@ -369,20 +375,6 @@ bool exchange_user(struct gossip *g, struct node *n, struct blob *b)
     return true;
 }
 
-static void write_ping(struct gossip *g, struct stream *s)
-{
-    struct str ip = str_of((const char *)g->self->addr.ip, g->self->addr.ip_bytes);
-    const struct node *n = g->probe.node;
-    ASSERT(n != NULL); /* the stream ends with the probe */
-    struct msg_ping ping = { .node = node_name(n),
-                             .seq = (uint32_t)s->tag,
-                             .source_addr = ip,
-                             .source_port = g->self->addr.port,
-                             .source_node = g->config.name };
-    msg_ping_encode(new_message(g), &ping);
-    write_plain(g, s, buf_view(&g->message));
-}
-
 void exchange_opened(struct gossip *g, uint64_t id)
 {
     struct stream *s = map64_get(&g->streams, id);
@@ -390,13 +382,14 @@ void exchange_opened(struct gossip *g, uint64_t id)
         return;
     s->phase = STREAM_READING;
     switch (s->role) {
-    case STREAM_ACCEPTED:
+    case STREAM_ACCEPTED: /* it is never dialled */
         break;
     case STREAM_PUSH_PULL:
         need_state(g, s);
         break;
     case STREAM_PING:
-        write_ping(g, s);
+        ASSERT(g->probe.stream == id); /* the stream ends with the probe */
+        write_plain(g, s, probe_ping_message(g, node_name(g->probe.node), (uint32_t)s->tag));
         break;
     case STREAM_USER: {
         struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
@@ -410,11 +403,6 @@ void exchange_opened(struct gossip *g, uint64_t id)
 
 /* ---- reading ------------------------------------------------------------------------------------------------------------ */
 
-static bool same_host(struct gossip_addr a, struct gossip_addr b)
-{
-    return a.ip_bytes == b.ip_bytes && memcmp(a.ip, b.ip, a.ip_bytes) == 0;
-}
-
 /* Of the streams that have not said what they want, the oldest one of the host that has most: silence holds no place that
  * somebody else has a use for. NULL: there is none. */
 static struct stream *who_gives_way(struct gossip *g)
@@ -427,7 +415,7 @@ static struct stream *who_gives_way(struct gossip *g)
         if (s->role != STREAM_ACCEPTED || s->phase != STREAM_READING || s->reader.inflating)
             continue;
         for (size_t k = 0; (other = map64_next(&g->streams, &k)) != NULL;)
-            same += other->role == STREAM_ACCEPTED && same_host(other->addr, s->addr);
+            same += other->role == STREAM_ACCEPTED && gossip_addr_same_host(other->addr, s->addr);
         if (same > most || (same == most && s->id < best->id)) {
             most = same;
             best = s;
@@ -440,14 +428,11 @@ void exchange_accepted(struct gossip *g, uint64_t id, struct gossip_addr from)
 {
     ASSERT(id % 2 == 0);
     struct stream *old = g->streams_accepted >= GOSSIP_STREAMS_MAX ? who_gives_way(g) : NULL;
-    if (old) {
-        counter_add(&g->stats->streams_refused, 1);
-        fail(g, old, STR("too many streams"));
-    }
+    if (old)
+        refuse(g, old, STR("too many streams"));
     if (g->streams_accepted >= GOSSIP_STREAMS_MAX || map64_get(&g->streams, id)) {
         counter_add(&g->stats->streams_refused, 1);
-        struct gossip_effect *e = effect_add(g, GOSSIP_ABORT);
-        e->stream = id;
+        effect_add(g, GOSSIP_ABORT)->stream = id;
         return;
     }
     (void)stream_new(g, id, STREAM_ACCEPTED, from);
@@ -466,6 +451,7 @@ static void answer_ping(struct gossip *g, struct stream *s)
 
 static void accepted_done(struct gossip *g, struct stream *s)
 {
+    ASSERT(!s->accepted_push_pull); /* one request */
     switch ((uint8_t)s->reader.body.p[0]) {
     case MSG_PUSH_PULL:
         if (g->push_pulls + 1 >= GOSSIP_STREAMS_MAX) {
@@ -492,6 +478,7 @@ static void accepted_done(struct gossip *g, struct stream *s)
 
 static void push_pull_done(struct gossip *g, struct stream *s)
 {
+    ASSERT(!g->believing); /* W4 holds for one list */
     const char *why;
     struct str text;
     size_t used;
@@ -517,6 +504,7 @@ static void push_pull_done(struct gossip *g, struct stream *s)
 
 static void ping_done(struct gossip *g, struct stream *s)
 {
+    ASSERT(s->role == STREAM_PING); /* nothing is read of a user message's stream */
     struct msg_ack ack;
     if (s->reader.body.p[0] == MSG_ACK && msg_ack_decode(str_from(s->reader.body, 1), &ack) &&
         ack.seq == (uint32_t)s->tag)
@@ -533,6 +521,7 @@ static void answer_err(struct gossip *g, struct stream *s, const char *why)
 
 static void read_failed(struct gossip *g, struct stream *s, enum stream_result result)
 {
+    ASSERT(s->reader.why != NULL);
     bool crypt = result == STREAM_OUTER && !s->reader.crypt_done;
     counter_add(result == STREAM_LABEL ? &g->stats->streams_dropped_label
                 : crypt                ? &g->stats->streams_dropped_crypt
@@ -549,15 +538,16 @@ static void read_failed(struct gossip *g, struct stream *s, enum stream_result r
 
 static void read_on(struct gossip *g, struct stream *s)
 {
+    ASSERT(s->phase == STREAM_READING); /* else a whole message would lose what it points into */
     size_t before = held(s);
     enum stream_result result = stream_read(&s->reader, &g->seal);
     g->stream_bytes += held(s);
     g->stream_bytes -= before;
     if (g->stream_bytes > GOSSIP_STREAMS_BYTES_MAX) { /* E3: a little can become a lot */
-        counter_add(&g->stats->streams_refused, 1);
-        fail(g, s, STR("too many bytes in all streams"));
+        refuse(g, s, STR("too many bytes in all streams"));
         return;
     }
+    ASSERT((result == STREAM_BUSY) == (s->reader.inflating != NULL) || result == STREAM_BAD); /* S3 */
     switch (result) {
     case STREAM_MORE:
         return;
@@ -599,8 +589,7 @@ void exchange_bytes(struct gossip *g, uint64_t id, struct str bytes)
         return;
     }
     if (g->stream_bytes + bytes.n > GOSSIP_STREAMS_BYTES_MAX) {
-        counter_add(&g->stats->streams_refused, 1);
-        fail(g, s, STR("too many bytes in all streams"));
+        refuse(g, s, STR("too many bytes in all streams"));
         return;
     }
     buf_str(&s->reader.raw, bytes);

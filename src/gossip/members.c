@@ -43,6 +43,7 @@ struct node_extra *node_extra(struct node *n)
 
 static void swap_nodes(struct gossip *g, size_t a, size_t b)
 {
+    ASSERT(g->nodes[a]->at == a && g->nodes[b]->at == b); /* M1 */
     struct node *t = g->nodes[a];
     g->nodes[a] = g->nodes[b];
     g->nodes[b] = t;
@@ -78,6 +79,7 @@ static void set_meta(struct gossip *g, struct node *n, struct str meta)
 static struct node *node_add(struct gossip *g, struct str name)
 {
     ASSERT(name.n > 0 && name.n <= GOSSIP_NAME_BYTES_MAX);
+    ASSERT(g->nodes_count < GOSSIP_NODES_MAX); /* M5 */
     struct node *n = mem_alloc(sizeof *n + name.n);
     memcpy(n->name, name.p, name.n);
     n->name_bytes = (uint8_t)name.n;
@@ -123,19 +125,18 @@ void members_deinit(struct gossip *g)
 
 static void set_state(struct gossip *g, struct node *n, enum gossip_state state)
 {
+    ASSERT(n->state != state); /* else the time of the change would move */
     bool was = node_is_member(n);
     n->state = (uint8_t)state;
     n->changed = g->now;
-    bool is = node_is_member(n);
-    if (is && !was)
-        g->members_count++;
-    if (was && !is)
-        g->members_count--;
+    g->members_count = g->members_count + node_is_member(n) - was;
+    ASSERT(g->members_count <= g->nodes_count); /* M2 */
     gauge_set(&g->stats->members, (double)g->members_count);
 }
 
 static void emit(struct gossip *g, enum gossip_effect_kind kind, const struct node *n)
 {
+    ASSERT(node_is_member(n) == (kind == GOSSIP_MEMBER_JOINED || kind == GOSSIP_MEMBER_UPDATED));
     struct gossip_effect *e = effect_add(g, kind);
     e->name = effect_bytes(g, node_name(n));
     e->bytes = effect_bytes(g, node_meta(n));
@@ -147,22 +148,26 @@ static void emit(struct gossip *g, enum gossip_effect_kind kind, const struct no
 
 static void broadcast_alive(struct gossip *g, const struct node *n)
 {
+    ASSERT(n->state == GOSSIP_ALIVE);
+    ASSERT(n->addr.ip_bytes == 4 || n->addr.ip_bytes == 16); /* M4 */
     struct msg_alive m = {
         .node = node_name(n),
-        .addr = str_of((const char *)n->addr.ip, n->addr.ip_bytes),
+        .addr = node_ip(n),
         .port = n->addr.port,
         .meta = node_meta(n),
         .incarnation = n->incarnation,
         .vsn = str_of((const char *)n->vsn, VSN_BYTES),
     };
     msg_alive_encode(new_message(g), &m);
-    queue_put(&g->membership, m.node, STR_EMPTY, buf_view(&g->message))->notify = false;
+    queue_put(&g->membership, m.node, buf_view(&g->message));
 }
 
 static void broadcast_accusation(struct gossip *g, enum message_type type, const struct msg_accuse *m, bool notify)
 {
+    ASSERT(m->node.n > 0); /* or it would not replace what is queued of that node */
+    ASSERT(m->node.n <= GOSSIP_NAME_BYTES_MAX && m->from.n <= GOSSIP_NAME_BYTES_MAX); /* M4 */
     msg_accuse_encode(new_message(g), type, m);
-    queue_put(&g->membership, m->node, STR_EMPTY, buf_view(&g->message))->notify = notify;
+    queue_put(&g->membership, m->node, buf_view(&g->message))->notify = notify;
 }
 
 void health_add(struct gossip *g, int delta)
@@ -175,10 +180,9 @@ void health_add(struct gossip *g, int delta)
 /* Only a later incarnation than the one accused is believed. */
 static void refute(struct gossip *g, uint32_t accused)
 {
-    uint32_t inc = ++g->incarnation;
-    if (accused >= inc)
-        inc = g->incarnation = accused + 1;
-    g->self->incarnation = inc;
+    ASSERT(accused >= g->self->incarnation); /* what is older needs no answer */
+    ASSERT(!g->leaving); /* it would replace the good-bye */
+    g->self->incarnation = accused + 1;
     health_add(g, 1);
     broadcast_alive(g, g->self);
 }
@@ -229,22 +233,25 @@ static bool is_far_ahead(const struct node *n, uint32_t incarnation) /* M6 */
 /* Everything that an alive about another node changes, once it is known to be newer. */
 static void alive_store(struct gossip *g, struct node *n, const struct msg_alive *m, struct gossip_addr addr)
 {
+    ASSERT(n != g->self);
+    ASSERT(m->vsn.n >= VSN_BYTES); /* M4 */
+    ASSERT(!n->extra || !n->extra->suspicion); /* M3 */
     enum gossip_state before = (enum gossip_state)n->state;
     bool known = n->incarnation != 0; /* a new node was put in with 0 */
     bool meta_changed = !str_eq(node_meta(n), m->meta);
-    bool addr_changed = !gossip_addr_eq(n->addr, addr);
+    ASSERT(before == GOSSIP_GONE || gossip_addr_eq(n->addr, addr)); /* only who has left can move */
     memcpy(n->vsn, m->vsn.p, VSN_BYTES);
     n->incarnation = m->incarnation;
     n->addr = addr;
     n->ended = false;
-    if (meta_changed || n->meta == NULL)
+    if (meta_changed)
         set_meta(g, n, m->meta);
     if (before != GOSSIP_ALIVE)
         set_state(g, n, GOSSIP_ALIVE);
     broadcast_alive(g, n);
     if (before == GOSSIP_DEAD || before == GOSSIP_GONE)
         emit(g, GOSSIP_MEMBER_JOINED, n);
-    else if (meta_changed || addr_changed)
+    else if (meta_changed)
         emit(g, GOSSIP_MEMBER_UPDATED, n);
     if (known && (before == GOSSIP_DEAD || before == GOSSIP_SUSPECT))
         exchange_heal(g, n);
@@ -253,8 +260,8 @@ static void alive_store(struct gossip *g, struct node *n, const struct msg_alive
 void members_alive(struct gossip *g, const struct msg_alive *m)
 {
     struct gossip_addr addr;
-    struct node *n = name_ok(m->node) ? node_find(g, m->node) : NULL;
-    bool is_self = n != NULL && n == g->self;
+    struct node *n = node_find(g, m->node);
+    bool is_self = n == g->self;
     if (is_self && g->leaving)
         return;
     if (!name_ok(m->node) || !vsn_ok(m->vsn) || m->meta.n > GOSSIP_META_BYTES_MAX ||
@@ -300,7 +307,7 @@ void members_start(struct gossip *g)
     struct node *n = node_add(g, g->config.name);
     g->self = n;
     n->addr = g->config.advertise;
-    n->incarnation = ++g->incarnation;
+    n->incarnation = 1;
     memcpy(n->vsn, vsn_own, VSN_BYTES);
     set_meta(g, n, g->config.meta);
     count_alive(g, node_name(n));
@@ -341,15 +348,15 @@ static void suspicion_fire(struct gossip *g, struct gtimer *t)
 /* One more accuser; false if it is none of the first few, or not new. */
 static bool suspicion_confirm(struct gossip *g, struct suspicion *s, struct str from)
 {
+    ASSERT(s->node->state == GOSSIP_SUSPECT); /* M3 */
     uint64_t who = str_hash(from, g->hash_seed);
     if (s->n >= s->k)
         return false;
-    for (unsigned i = 0; i < s->from_count; i++)
+    for (unsigned i = 0; i <= s->n; i++)
         if (s->from[i] == who)
             return false;
-    ASSERT(s->from_count < ARRAY_LEN(s->from));
-    s->from[s->from_count++] = who;
-    s->n++;
+    ASSERT(s->k < ARRAY_LEN(s->from));
+    s->from[++s->n] = who;
     int64_t left = suspicion_remaining_ms(s->n, s->k, g->now.ms - s->start.ms, s->min_ms, s->max_ms);
     gtimer_in(&g->timers, &s->timer, g->now, left);
     return true;
@@ -357,6 +364,8 @@ static bool suspicion_confirm(struct gossip *g, struct suspicion *s, struct str 
 
 static void suspicion_start(struct gossip *g, struct node *n, struct str from)
 {
+    ASSERT(n != g->self); /* it refutes */
+    ASSERT(n->state == GOSSIP_SUSPECT && (!n->extra || !n->extra->suspicion)); /* M3 */
     struct suspicion *s = MEM_NEW(struct suspicion);
     s->timer.fire = suspicion_fire;
     s->node = n;
@@ -366,7 +375,7 @@ static void suspicion_start(struct gossip *g, struct node *n, struct str from)
         s->k = 0;
     s->min_ms = suspicion_timeout_ms(g->nodes_count, g->config.probe_interval_ms);
     s->max_ms = SUSPICION_MAX_MULT * s->min_ms;
-    s->from[s->from_count++] = str_hash(from, g->hash_seed);
+    s->from[0] = str_hash(from, g->hash_seed);
     gtimer_in(&g->timers, &s->timer, g->now, s->k == 0 ? s->min_ms : s->max_ms);
     node_extra(n)->suspicion = s;
 }
@@ -400,16 +409,15 @@ void members_dead(struct gossip *g, const struct msg_accuse *m)
     struct node *n = node_find(g, m->node);
     if (!n || m->incarnation < n->incarnation || m->from.n > GOSSIP_NAME_BYTES_MAX || is_far_ahead(n, m->incarnation))
         return;
-    struct msg_accuse copy = { .node = node_name(n), .from = m->from, .incarnation = m->incarnation };
     bool said_itself = str_eq(node_name(n), m->from);
-    suspicion_drop(g, n); /* m->from may not point into it: it holds hashes */
+    suspicion_drop(g, n);
     if (!node_is_member(n))
         return;
     if (n == g->self && !g->leaving) {
         refute(g, m->incarnation);
         return;
     }
-    broadcast_accusation(g, MSG_DEAD, &copy, n == g->self);
+    broadcast_accusation(g, MSG_DEAD, m, n == g->self);
     n->incarnation = m->incarnation;
     set_state(g, n, said_itself ? GOSSIP_GONE : GOSSIP_DEAD);
     outbox_drop(g, n);
@@ -434,6 +442,7 @@ void members_refused(struct gossip *g, struct gossip_addr addr)
 
 void leave_done(struct gossip *g)
 {
+    ASSERT(g->leaving);
     if (g->left)
         return;
     g->left = true;
@@ -457,6 +466,7 @@ void members_leave(struct gossip *g)
     struct str name = node_name(g->self);
     struct msg_accuse dead = { .node = name, .from = name, .incarnation = g->self->incarnation };
     members_dead(g, &dead);
+    ASSERT(g->self->state == GOSSIP_GONE);
 }
 
 /* ---- push/pull ------------------------------------------------------------------------------------------------------------- */
@@ -477,6 +487,18 @@ static void range_add(struct vsn_range r[2], const uint8_t *vsn, bool alive)
     }
 }
 
+/* Cuts a record off the node list of a push/pull. False at its end. */
+static bool next_node(struct str *nodes, struct msg_node *m)
+{
+    size_t used;
+    if (nodes->n == 0)
+        return false;
+    enum msg_result result = msg_node_decode(*nodes, m, &used);
+    ASSERT(result == MSG_OK); /* S1 of the stream's reader, which has decoded each of them */
+    *nodes = str_from(*nodes, used);
+    return true;
+}
+
 /* memberlist's verifyProtocol, in one walk: what everybody speaks must lie within what every living node understands. Node
  * records without Vsn count as version 0, and fail it. */
 bool members_compatible(struct gossip *g, struct str nodes, const char **why)
@@ -484,9 +506,8 @@ bool members_compatible(struct gossip *g, struct str nodes, const char **why)
     static const uint8_t none[VSN_BYTES] = { 0 };
     struct vsn_range r[2] = { { 0, 255, 255, 0 }, { 0, 255, 255, 0 } };
     struct msg_node m;
-    size_t used;
-    for (struct str rest = nodes; rest.n > 0; rest = str_from(rest, used)) {
-        if (msg_node_decode(rest, &m, &used) != MSG_OK || (m.vsn.n != 0 && m.vsn.n < VSN_BYTES)) {
+    while (next_node(&nodes, &m)) {
+        if (m.vsn.n != 0 && m.vsn.n < VSN_BYTES) {
             *why = "node record without a whole protocol version";
             return false;
         }
@@ -504,10 +525,7 @@ bool members_compatible(struct gossip *g, struct str nodes, const char **why)
 void members_merge(struct gossip *g, struct str nodes)
 {
     struct msg_node m;
-    size_t used;
-    for (struct str rest = nodes; rest.n > 0; rest = str_from(rest, used)) {
-        if (msg_node_decode(rest, &m, &used) != MSG_OK)
-            return;
+    while (next_node(&nodes, &m)) {
         if (m.state == GOSSIP_ALIVE) {
             struct msg_alive alive = { .node = m.name, .addr = m.addr, .meta = m.meta, .vsn = m.vsn,
                                        .incarnation = m.incarnation, .port = m.port };
@@ -528,7 +546,7 @@ void members_encode(struct gossip *g, struct buf *out)
         const struct node *n = g->nodes[i];
         struct msg_node m = {
             .name = node_name(n),
-            .addr = str_of((const char *)n->addr.ip, n->addr.ip_bytes),
+            .addr = node_ip(n),
             .port = n->addr.port,
             .meta = node_meta(n),
             .incarnation = n->incarnation,
@@ -539,14 +557,16 @@ void members_encode(struct gossip *g, struct buf *out)
     }
 }
 
-/* ---- reaping and choosing (9.6, 9.9) --------------------------------------------------------------------------------------------- */
+/* ---- reaping and choosing --------------------------------------------------------------------------------------------- */
 
 void members_reap(struct gossip *g)
 {
+    ASSERT(g->probe.node == NULL); /* B1 */
     for (size_t i = g->nodes_count; i-- > 0;) {
         struct node *n = g->nodes[i];
         if (node_is_member(n) || n == g->self || g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS)
             continue;
+        ASSERT(node_find(g, node_name(n)) == n); /* M1 */
         swap_nodes(g, i, g->nodes_count - 1);
         g->nodes_count--;
         map_remove(&g->by_name, node_name(n));
@@ -563,10 +583,10 @@ void members_reap(struct gossip *g)
 size_t members_pick(struct gossip *g, size_t k, bool (*accept)(const struct gossip *g, const struct node *n, const void *arg),
                     const void *arg, struct node **picked)
 {
+    ASSERT(k <= GOSSIP_DIRECT_MEMBERS);
     size_t n = g->nodes_count, count = 0;
     if (n < 3 * k) {
         uint32_t order[3 * GOSSIP_DIRECT_MEMBERS];
-        ASSERT(k <= GOSSIP_DIRECT_MEMBERS);
         for (size_t i = 0; i < n; i++)
             order[i] = (uint32_t)i;
         for (size_t i = 0; i < n && count < k; i++) {

@@ -118,15 +118,7 @@ void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagra
 
 bool spread_stranger(struct gossip *g)
 {
-    double earned = (double)(g->now.ms - g->stranger_at.ms) * GOSSIP_STRANGERS_PER_S / 1000.0;
-    g->stranger_at = g->now;
-    g->stranger_tokens += earned;
-    if (g->stranger_tokens > GOSSIP_STRANGERS_PER_S)
-        g->stranger_tokens = GOSSIP_STRANGERS_PER_S;
-    if (g->stranger_tokens < 1.0)
-        return false;
-    g->stranger_tokens -= 1.0;
-    return true;
+    return ration_take(&g->stranger_replies, g->now, 1000 / GOSSIP_STRANGERS_PER_S, GOSSIP_STRANGERS_PER_S);
 }
 
 /* ---- sending -------------------------------------------------------------------------------------------------------------- */
@@ -180,9 +172,7 @@ static void gather(struct gossip *g, size_t limit)
 {
     size_t used = queue_fill(&g->membership, limit, PART_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count,
                              transmit_limit(RETRANSMIT_MULT, g->nodes_count), take_membership, g);
-    size_t left = limit > used ? limit - used : 0;
-    if (left > USER_OVERHEAD)
-        queue_fill(&g->user, left, USER_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count, user_limit(g), take_user, g);
+    queue_fill(&g->user, limit - used, USER_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count, user_limit(g), take_user, g);
 }
 
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback)
@@ -202,7 +192,7 @@ static bool gossip_target(const struct gossip *g, const struct node *n, const vo
                                                   g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS));
 }
 
-void spread_gossip(struct gossip *g)
+static void send_queued(struct gossip *g)
 {
     struct node *targets[GOSSIP_DIRECT_MEMBERS];
     if (g->membership.count == 0 && g->user.count == 0)
@@ -226,6 +216,7 @@ void spread_gossip(struct gossip *g)
 
 static void fresh_add(struct fresh_list *l, struct str key, struct str data)
 {
+    ASSERT(l->count < GOSSIP_QUEUE_MAX); /* a full list was flushed */
     struct fresh *f = mem_alloc(sizeof *f + key.n + data.n);
     char *p = (char *)(f + 1);
     f->key = str_of(p, key.n);
@@ -254,6 +245,7 @@ static bool any_member(const struct gossip *g, const struct node *n, const void 
 /* One packet, sealed once, to each of them. */
 static void send_to_all(struct gossip *g, struct node *const *targets, size_t count)
 {
+    ASSERT(count > 0);
     bool crc = true;
     for (size_t i = 0; i < count; i++)
         crc = crc && targets[i]->vsn[1] >= 5;
@@ -280,6 +272,7 @@ static void flush_packets(struct gossip *g, const struct fresh_list *l, struct n
         }
         packet_parts_add(&g->parts, MSG_USER, buf_view(&g->message));
         used += need;
+        ASSERT(used <= room); /* what is too long for a packet is bulk */
         counter_add(&g->stats->sent_update, count);
         counter_add(&g->stats->sent_size_update, count * g->message.n);
     }
@@ -287,8 +280,9 @@ static void flush_packets(struct gossip *g, const struct fresh_list *l, struct n
         send_to_all(g, targets, count);
 }
 
-static void send_blob(struct gossip *g, struct str key, struct str data, bool tocsin_only)
+static void send_blob(struct gossip *g, struct str key, struct str data)
 {
+    bool tocsin_only = gossip_key_is_own(key);
     struct blob *b = blob_new(g, key, data);
     if (!b)
         return;
@@ -300,10 +294,10 @@ static void send_blob(struct gossip *g, struct str key, struct str data, bool to
     blob_release(g, b);
 }
 
-/* How much of a list goes by TCP: all of a key that does not fit into a few packets, and what is too long for one. */
-static size_t mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_max)
+/* What of a list goes by TCP: all of a key that does not fit into a few packets, and what is too long for one. */
+static void mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_max)
 {
-    size_t packets_bytes = GOSSIP_DIRECT_PACKETS * (budget(g) - 64), bulk = 0;
+    size_t packets_bytes = GOSSIP_DIRECT_PACKETS * (budget(g) - 64);
     for (size_t i = 0; i < l->count; i++) {
         struct fresh *f = l->items[i];
         size_t total = 0;
@@ -315,9 +309,7 @@ static size_t mark_bulk(struct gossip *g, struct fresh_list *l, size_t single_ma
             gossip_part_encode(new_message(g), f->key, f->data);
             f->bulk = g->message.n > single_max;
         }
-        bulk += f->bulk;
     }
-    return bulk;
 }
 
 /* Upstream's keys: the records of one key one after another, as many as make a Part of the right size. */
@@ -336,12 +328,13 @@ static void flush_bulk_records(struct gossip *g, struct fresh_list *l)
             struct fresh *f = l->items[i];
             if (!f->bulk || !str_eq(f->key, key))
                 continue;
+            ASSERT(left >= f->data.n);
             buf_str(&g->body, f->data);
             left -= f->data.n;
             f->bulk = false;
             /* A rest that upstream would gossip on stays with what went before. */
             if (left == 0 || (g->body.n >= GOSSIP_BULK_BYTES && left > GOSSIP_OVERSIZE_BYTES)) {
-                send_blob(g, key, buf_view(&g->body), false);
+                send_blob(g, key, buf_view(&g->body));
                 buf_reset(&g->body);
             }
         }
@@ -358,12 +351,12 @@ static void flush_bulk_own(struct gossip *g, struct fresh_list *l)
             continue;
         gossip_full_state_add(&g->body, f->key, f->data);
         if (g->body.n >= GOSSIP_BULK_BYTES) {
-            send_blob(g, STR(BATCH_KEY), buf_view(&g->body), true);
+            send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
             buf_reset(&g->body);
         }
     }
     if (g->body.n > 0)
-        send_blob(g, STR(BATCH_KEY), buf_view(&g->body), true);
+        send_blob(g, STR(BATCH_KEY), buf_view(&g->body));
 }
 
 /* Who failed a short time ago may only have paused, or be cut off in one direction. */
@@ -380,10 +373,9 @@ static void flush_own(struct gossip *g)
         if (hears_packets(g, g->nodes[i]))
             targets[count++] = g->nodes[i];
     if (count > 0) {
-        size_t bulk = mark_bulk(g, &g->own, budget(g) - USER_OVERHEAD);
+        mark_bulk(g, &g->own, budget(g) - USER_OVERHEAD);
         flush_packets(g, &g->own, targets, count);
-        if (bulk > 0)
-            flush_bulk_own(g, &g->own);
+        flush_bulk_own(g, &g->own);
     }
     mem_free(targets);
     fresh_clear(&g->own);
@@ -393,7 +385,7 @@ static void flush_records(struct gossip *g)
 {
     struct fresh_list *l = &g->fresh;
     struct node *targets[GOSSIP_DIRECT_MEMBERS];
-    size_t bulk = mark_bulk(g, l, GOSSIP_OVERSIZE_BYTES);
+    mark_bulk(g, l, GOSSIP_OVERSIZE_BYTES);
     size_t count = members_pick(g, GOSSIP_DIRECT_MEMBERS, any_member, NULL, targets);
     if (count > 0)
         flush_packets(g, l, targets, count);
@@ -401,12 +393,11 @@ static void flush_records(struct gossip *g)
         if (l->items[i]->bulk)
             continue;
         gossip_part_encode(new_message(g), l->items[i]->key, l->items[i]->data);
-        struct queue_item *item = queue_put(&g->user, STR_EMPTY, l->items[i]->key, buf_view(&g->message));
+        struct queue_item *item = queue_put(&g->user, STR_EMPTY, buf_view(&g->message));
         if (count > 0)
             queue_sent(&g->user, item, user_limit(g));
     }
-    if (bulk > 0)
-        flush_bulk_records(g, l);
+    flush_bulk_records(g, l);
     fresh_clear(l);
 }
 
@@ -418,6 +409,7 @@ static void flush(struct gossip *g, struct gtimer *t)
         flush_own(g);
     if (g->fresh.count > 0)
         flush_records(g);
+    ASSERT(g->own.count == 0 && g->fresh.count == 0);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
@@ -456,12 +448,12 @@ void spread_broadcast(struct gossip *g, struct str key, struct str data, bool re
     if (relay && !relays_at_once(g)) {
         gossip_part_encode(new_message(g), key, data);
         if (g->message.n <= GOSSIP_OVERSIZE_BYTES) {
-            queue_put(&g->user, STR_EMPTY, key, buf_view(&g->message));
+            queue_put(&g->user, STR_EMPTY, buf_view(&g->message));
             if (g->user.count > GOSSIP_QUEUE_MAX || g->user.bytes > GOSSIP_QUEUE_BYTES_MAX)
                 counter_add(&g->stats->messages_pruned, queue_prune(&g->user, GOSSIP_QUEUE_PRUNE));
             gauge_set(&g->stats->messages_queued, (double)g->user.count);
         } else {
-            send_blob(g, key, data, false);
+            send_blob(g, key, data);
         }
         return;
     }
@@ -502,7 +494,7 @@ static void gossip_tick(struct gossip *g, struct gtimer *t)
 {
     (void)t;
     g->gossip_beat = g->now;
-    spread_gossip(g);
+    send_queued(g);
     gauge_set(&g->stats->messages_queued, (double)g->user.count);
 }
 
@@ -512,6 +504,7 @@ void spread_arm(struct gossip *g)
     int64_t interval = g->config.gossip_interval_ms, since = g->now.ms - g->gossip_beat.ms;
     if (g->membership.count + g->user.count == 0 || timer_is_armed(&g->gossip_timer.entry))
         return;
+    ASSERT(since >= 0); /* G1 */
     timer_arm(&g->timers, &g->gossip_timer.entry, mono_add(g->gossip_beat, interval * (since / interval + 1)));
 }
 
@@ -528,8 +521,6 @@ void spread_start(struct gossip *g)
     g->prune_timer.fire = prune_tick;
     gtimer_in(&g->timers, &g->prune_timer, g->now, GOSSIP_PRUNE_MS);
     g->flushed_at = mono_add(g->now, -GOSSIP_FLUSH_GAP_MS);
-    g->stranger_at = g->now;
-    g->stranger_tokens = GOSSIP_STRANGERS_PER_S;
 }
 
 void spread_deinit(struct gossip *g)

@@ -96,7 +96,7 @@ static void an_unanswered_probe_asks_others_then_suspects(void **state)
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
-    assert_int_equal(gossip_health(o.g), 3); /* three nacks expected, none came */
+    assert_int_equal(o.g->health, 3); /* three nacks expected, none came */
 }
 
 static void nacks_spare_the_health(void **state)
@@ -115,7 +115,7 @@ static void nacks_spare_the_health(void **state)
     buf_deinit(&b);
     one_pass(&o, 500);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
-    assert_int_equal(gossip_health(o.g), 1);
+    assert_int_equal(o.g->health, 1);
 }
 
 static void a_late_ack_through_a_relay_counts(void **state)
@@ -154,7 +154,7 @@ static void a_tcp_ping_saves_a_node_whose_packets_are_lost(void **state)
     assert_non_null(one_effect(&o, GOSSIP_CLOSE));
     one_pass(&o, 600);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
-    assert_int_equal(gossip_health(o.g), 0);
+    assert_int_equal(o.g->health, 0);
 }
 
 static void the_tcp_ping_ends_with_the_round(void **state)
@@ -208,9 +208,9 @@ static void health_stretches_the_round(void **state)
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
     health_add(o.g, 100);
-    assert_int_equal(gossip_health(o.g), 7);
+    assert_int_equal(o.g->health, 7);
     health_add(o.g, -100);
-    assert_int_equal(gossip_health(o.g), 0);
+    assert_int_equal(o.g->health, 0);
 }
 
 static void pings_for_another_name_are_ignored(void **state)
@@ -327,7 +327,7 @@ static void a_relay_says_nack_after_the_probe_timeout_if_asked(void **state)
     assert_int_equal(one_sent(&o, MSG_NACK), 0);
     one_pass(&o, 1);
     assert_int_equal(one_sent(&o, MSG_NACK), 1);
-    assert_int_equal(o.g->relays_count, 0);
+    assert_int_equal(o.g->relays.count, 0);
 }
 
 static void relays_are_bounded(void **state)
@@ -338,7 +338,7 @@ static void relays_are_bounded(void **state)
         indirect_ping(i, true, 3, one_addr(8));
         one_forget(&o);
     }
-    assert_int_equal(o.g->relays_count, GOSSIP_RELAYS_MAX);
+    assert_int_equal(o.g->relays.count, GOSSIP_RELAYS_MAX);
 }
 
 static void strangers_are_pinged_for_others_only_so_often(void **state)
@@ -395,7 +395,7 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
             nack(seq);
         one_pass(&o, 500);
         one_expect_log(&o, LOG_INFO, "Suspect a has failed, no acks received");
-        assert_int_equal(gossip_health(o.g), cases[i].health);
+        assert_int_equal(o.g->health, cases[i].health);
     }
 }
 
@@ -415,7 +415,7 @@ static void an_answer_mends_the_health_unless_the_ping_could_not_be_sent(void **
         ack(seq);
         assert_int_equal(one_effects(&o, GOSSIP_ABORT), round == 1);
         ack(seq);
-        assert_int_equal(gossip_health(o.g), round == 2 ? 1 : 2);
+        assert_int_equal(o.g->health, round == 2 ? 1 : 2);
     }
     assert_int_equal(metric_vec_histogram(o.stats.pings_seconds, &(struct str){ "a", 1 })->buckets[0], 2);
 }
@@ -437,6 +437,7 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
         assert_true(ping.seq == seq && str_eq(ping.node, STR("a")) && str_eq(ping.source_node, STR("self")));
         msg_ack_encode(&b, &(struct msg_ack){ .seq = seq + wrong });
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
+        assert_int_equal(one_effect(&o, wrong ? GOSSIP_ABORT : GOSSIP_CLOSE)->stream, id);
         one_forget(&o);
         one_pass(&o, 500);
         one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN,
@@ -533,6 +534,81 @@ static void strangers_get_twenty_packets_at_once_and_twenty_a_second(void **stat
     }
 }
 
+static void others_are_asked_to_ping_the_very_node_and_both_questions_carry_news(void **state)
+{
+    (void)state;
+    struct msg_indirect_ping m;
+    const struct gossip_addr a = one_addr(2), self = one_addr(1);
+    one_alive(&o, "a", 2, 1);
+    one_pass(&o, 999);
+    one_alive(&o, "a", 2, 2);
+    timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
+    one_forget(&o);
+    one_pass(&o, 1);
+    assert_true(o.packets_count == 1 && one_sent(&o, MSG_PING) == 1 && one_sent(&o, MSG_ALIVE) == 1);
+    one_pass(&o, 499);
+    one_alive(&o, "b", 3, 1);
+    one_forget(&o);
+    one_pass(&o, 1);
+    assert_true(o.packets_count == 1 && gossip_addr_eq(o.sent[0].to, one_addr(3)) && one_sent(&o, MSG_ALIVE) > 0);
+    assert_true(msg_indirect_ping_decode(buf_view(&o.sent[0].body), &m));
+    assert_true(str_eq(m.target, str_of((const char *)a.ip, 4)) && str_eq(m.source_addr, str_of((const char *)self.ip, 4)));
+    assert_true(m.source_port == 9094 && str_eq(m.source_node, STR("self")));
+}
+
+static void nacks_and_a_missed_tick_do_not_count_for_the_next_round(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    const uint32_t seq = until_ping();
+    one_alive(&o, "b", 3, 1);
+    one_pass(&o, 500);
+    nack(seq);
+    one_forget(&o);
+    one_pass(&o, 500); /* the tick that comes with the end of the round */
+    assert_true(o.g->health == 0 && sent_ping().seq == seq + 1);
+    ack(seq + 1);
+    assert_int_equal(one_sent(&o, MSG_PING), 1);
+    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    one_forget(&o);
+    (void)until_ping();
+    one_alive(&o, "c", 4, 1);
+    one_pass(&o, 1000);
+    assert_int_equal(o.g->health, 1);
+}
+
+static void a_probe_timeout_longer_than_the_round_is_cut_to_it(void **state)
+{
+    (void)state;
+    struct gossip_config config = one_config();
+    config.probe_timeout_ms = 5000;
+    one_free(&o);
+    one_new_with(&o, &config);
+    one_alive(&o, "a", 2, 1);
+    (void)until_ping();
+    one_pass(&o, 1000);
+    assert_true(one_node_state(&o, "a") == GOSSIP_SUSPECT && o.g->health == 1);
+}
+
+static void a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news(void **state)
+{
+    (void)state;
+    static const char name[GOSSIP_NAME_BYTES_MAX + 1];
+    struct buf b = { 0 };
+    struct msg_nack m;
+    one_no_probes(&o);
+    for (size_t n = sizeof name; n >= GOSSIP_NAME_BYTES_MAX; n--, buf_reset(&b)) {
+        msg_indirect_ping_encode(&b, &(struct msg_indirect_ping){ .node = { name, n }, .target = STR("\x0a\0\0\x08"), .seq = 5, .nack = true });
+        one_packet(&o, one_addr(3), buf_view(&b));
+        assert_int_equal(o.sent_count, n == GOSSIP_NAME_BYTES_MAX);
+    }
+    assert_true(gossip_addr_eq(o.sent[0].to, one_addr(8))); /* without a port: ours */
+    one_forget(&o);
+    one_pass(&o, 500);
+    assert_true(msg_nack_decode(buf_view(&o.sent[0].body), &m) && m.seq == 5 && one_sent(&o, MSG_ALIVE) == 1);
+    buf_deinit(&b);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -563,6 +639,10 @@ int main(void)
         T(every_member_is_probed_once_a_round_on_a_beat_that_a_late_step_keeps),
         T(answers_carry_news_only_to_the_senders_host_or_a_member),
         T(strangers_get_twenty_packets_at_once_and_twenty_a_second),
+        T(others_are_asked_to_ping_the_very_node_and_both_questions_carry_news),
+        T(nacks_and_a_missed_tick_do_not_count_for_the_next_round),
+        T(a_probe_timeout_longer_than_the_round_is_cut_to_it),
+        T(a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
