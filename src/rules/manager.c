@@ -20,6 +20,8 @@ struct schedule {
     struct rule_group *group;
     rule_time at;
     bool working;
+    bool behind;              /* for its own work, or it has been waited for: its next turn is taken however late */
+    rule_time blind_until;    /* turns before it pass */
     struct schedule *held;    /* its successor, which waits for it */
     bool waits;               /* it is such a successor */
     bool removed, retired;    /* retired: its series have ended */
@@ -28,16 +30,18 @@ struct schedule {
 
 struct rule_manager {
     struct rule_stats *stats;
+    bool has_peers;
     struct schedule **v; /* in force, by file and name */
     size_t n;
     struct schedule **old; /* replaced or removed, and not yet gone */
     size_t old_count, old_capacity;
 };
 
-struct rule_manager *rule_manager_new(struct rule_stats *stats)
+struct rule_manager *rule_manager_new(struct rule_stats *stats, bool has_peers)
 {
     struct rule_manager *m = MEM_NEW(struct rule_manager);
     m->stats = stats;
+    m->has_peers = has_peers;
     return m;
 }
 
@@ -93,21 +97,24 @@ rule_time rule_turn_before(const struct rule_group_spec *g, rule_time now)
     return now - (now - offset) % interval;
 }
 
-static bool take_turn(struct schedule *s, rule_time now, struct rule_work *out)
+static bool take_turn(struct schedule *s, bool has_peers, rule_time now, struct rule_work *out)
 {
     int64_t interval = interval_ns(s);
     ASSERT(!s->removed && !s->held); /* it is in force */
     if (now < s->at)
-        s->at = rule_turn_before(&s->group->spec, now); /* the clock went back */
+        s->blind_until = s->at = rule_turn_before(&s->group->spec, now); /* the clock went back */
     if (s->working || s->waits || now - s->at < interval)
         return false;
     int64_t turns = (now - s->at) / interval;
     s->at += turns * interval;
     ASSERT(s->at <= now); /* M2 */
-    s->working = true;
-    stats_scheduled(s->group, (size_t)(turns - 1));
+    if (has_peers && turns > 1 && !s->behind)
+        s->blind_until = now + RULE_NS_PER_SECOND;
+    s->behind = true;
+    s->working = s->at >= s->blind_until;
+    stats_scheduled(s->group, (size_t)turns, (size_t)turns - s->working);
     *out = (struct rule_work){ .group = s->group, .turn = { .at = s->at, .now = now } };
-    return true;
+    return s->working;
 }
 
 static bool take_retired(struct schedule *s, rule_time now, struct rule_work *out)
@@ -123,7 +130,7 @@ static bool take_retired(struct schedule *s, rule_time now, struct rule_work *ou
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out)
 {
     for (size_t i = 0; i < m->n; i++)
-        if (take_turn(m->v[i], now, out))
+        if (take_turn(m->v[i], m->has_peers, now, out))
             return true;
     for (size_t i = 0; i < m->old_count; i++)
         if (take_retired(m->old[i], now, out))
@@ -281,6 +288,7 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
         if (m->v[i]->group == g) {
             ASSERT(m->v[i]->working);
             m->v[i]->working = false;
+            m->v[i]->behind = now - m->v[i]->at >= interval_ns(m->v[i]);
             return;
         }
     }

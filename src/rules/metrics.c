@@ -105,11 +105,11 @@ void rule_stats_forget(struct rule_stats *s, struct rule_group *g)
     g->counters = (struct rule_counters){ 0 };
 }
 
-void stats_scheduled(struct rule_group *g, size_t missed)
+void stats_scheduled(struct rule_group *g, size_t turns, size_t missed)
 {
     if (!g->counters.all)
         return;
-    counter_add(g->counters.scheduled, missed + 1);
+    counter_add(g->counters.scheduled, turns);
     counter_add(g->counters.missed, missed);
 }
 

@@ -167,7 +167,7 @@ void batches_plan(struct rule_group *g); /* batches.c */
 
 /* ---- metrics (metrics.c) ---- */
 
-void stats_scheduled(struct rule_group *g, size_t missed);
+void stats_scheduled(struct rule_group *g, size_t turns, size_t missed);
 void stats_rule(struct rule_group *g, double seconds, bool failed);
 void stats_group(struct rule_group *g, const struct rule_turn *turn, double seconds, double rules_seconds, size_t samples);
 void stats_restore(struct rule_group *g, double seconds);

@@ -37,7 +37,7 @@ static void told(void *arg, const struct alert_spec *alerts, size_t n)
 
 static void begin(struct world *w)
 {
-    *w = (struct world){ .m = rule_manager_new(NULL), .store = memory_storage_new() };
+    *w = (struct world){ .m = rule_manager_new(NULL, false), .store = memory_storage_new() };
     w->sink = (struct alert_sink){ w, told };
     w->rules = (struct rule_world){ .storage = w->store, .sink = &w->sink, .resend_ms = 60000, .grace_ms = 1000,
                                     .outage_tolerance_ms = 3600000 };
@@ -48,7 +48,7 @@ static void begin_counting(struct world *w)
     w->registry = metric_registry_new();
     w->stats = rule_stats_new(w->registry);
     rule_manager_free(w->m);
-    w->m = rule_manager_new(w->stats);
+    w->m = rule_manager_new(w->stats, false);
 }
 static void end(struct world *w)
 {
@@ -247,7 +247,7 @@ static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
     struct wire_time since = w.starts_at;
 
     rule_manager_free(w.m);
-    w.m = rule_manager_new(NULL);
+    w.m = rule_manager_new(NULL, false);
     w.told = 0;
     apply(&w, START + 80 * SECOND, &rule, 1);
     run_until(&w, START + 130 * SECOND);
@@ -393,6 +393,32 @@ static void note_seconds(void *arg, const struct rule_group_view *g)
     ((double *)arg)[0] = g->evaluation_s;
 }
 
+static void among_peers_a_group_that_slept_waits_for_new_samples_once(void **state)
+{
+    (void)state;
+    struct world w;
+    struct rule_work work;
+    begin_counting(&w);
+    rule_manager_free(w.m);
+    w.m = rule_manager_new(w.stats, true);
+    apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
+    const rule_time first = rule_manager_deadline(w.m);
+    finish(&w, first + 9 * SECOND, take(&w, first + 9 * SECOND)); /* late, but none was missed */
+    assert_false(rule_manager_next(w.m, first + 29 * SECOND, &work));
+    finish(&w, first + 30 * SECOND, take_at_deadline(&w, first + 30 * SECOND));
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 2);
+    assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_total", "f;g") == 4);
+    assert_false(rule_manager_next(w.m, first + 59 * SECOND + 1, &work));
+    assert_false(rule_manager_next(w.m, first + 60 * SECOND, &work)); /* less than a second after it woke */
+    work = take(&w, first + 95 * SECOND);                             /* it slept again */
+    finish(&w, first + 100 * SECOND, work);                           /* and now its own work takes an interval */
+    finish(&w, first + 115 * SECOND, take(&w, first + 115 * SECOND));
+    assert_false(rule_manager_next(w.m, first + 135 * SECOND, &work));
+    assert_false(rule_manager_next(w.m, first + 5 * SECOND, &work)); /* the clock goes back */
+    finish(&w, first + 10 * SECOND, take_at_deadline(&w, first + 10 * SECOND));
+    end(&w);
+}
+
 static void turns_are_counted_whether_they_were_missed_or_not(void **state)
 {
     (void)state;
@@ -527,6 +553,7 @@ int main(void)
         cmocka_unit_test(groups_whose_metrics_have_one_name_keep_them_until_the_last_is_gone),
         cmocka_unit_test(the_offset_is_prometheuss_hash_of_file_and_name),
         cmocka_unit_test(the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on),
+        cmocka_unit_test(among_peers_a_group_that_slept_waits_for_new_samples_once),
         cmocka_unit_test(turns_are_counted_whether_they_were_missed_or_not),
         cmocka_unit_test(a_list_is_by_file_then_name_and_outlives_its_groups_time),
         cmocka_unit_test(a_group_that_did_not_change_goes_on_as_it_is),
