@@ -18,7 +18,8 @@ TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both oth
 SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
 TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
 OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns")
-PARTITIONS = ("cut", "delay")  # in which replicas do not hear each other in time
+PARTITIONS = ("cut", "delay", "loss")  # in which replicas do not hear each other in time
+IN_DOUBT = "no answer heard"  # the receiver has taken it, and its sender could not know that, or not tell the others
 OF_OTHERS = ("receiver", "target", "bucket")
 
 PROMETHEUS = """
@@ -326,9 +327,12 @@ class Receiver(Sink):
         return 200
 
 
-def likeliest(kinds):
-    """Of the causes for telling twice."""
-    return next(([k] for k in PARTITIONS if k in kinds), kinds)
+def why_twice(trouble, first, second):
+    """A partition; a replica that was halted as it delivered, or whose attempt ran out just as DNS answered; else all that was wrong."""
+    kinds = trouble.around(first - SOON, second)
+    halted = any(f.kind in ("kill", "damage", "pause") and abs(f.begin - first) < 0.25 for f in trouble.faults)
+    ran_out = second - first < 0.05 and any(f.kind == "dns" and 0 < first - f.end < 5 for f in trouble.faults)
+    return next(([k] for k in PARTITIONS if k in kinds), [IN_DOUBT] if halted or ran_out else kinds)
 
 
 def judge(load, trouble, told):
@@ -351,7 +355,7 @@ def judge(load, trouble, told):
             continue
         out["latest first page, s"] = max(out["latest first page, s"], round(firing[0] - a.begin, 1))
         for times in (firing, resolved):
-            out["doubled"] += [(a.name, likeliest(trouble.around(times[0] - SOON, t))) for t in times[1:]]
+            out["doubled"] += [(a.name, why_twice(trouble, times[0], t)) for t in times[1:]]
         if resolved[0] < a.end:
             out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0])))
     return out
@@ -419,7 +423,9 @@ def a_bad_minute_loses_nothing():
     show(opt.seconds, opt.seed, result)
     for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
         assert not result[what], f"seed {opt.seed}: {what}: {result[what]}"
-    for what in ("doubled", "told though silenced", "resolved too early"):
+    unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, IN_DOUBT)]
+    assert not unexplained, f"seed {opt.seed}: doubled without a partition: {unexplained}"
+    for what in ("told though silenced", "resolved too early"):
         assert not [f for f in result[what] if f[-1] == ["nothing"]], f"seed {opt.seed}: {what} without trouble: {result[what]}"
 
 
