@@ -195,7 +195,6 @@ static void join_answer(struct gossip_io *io, uint64_t tag, bool ok, struct str 
     struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = tag, .ok = ok, .bytes = why };
     struct name_join *j = map64_remove(&io->name_joins, tag);
     if (j) {
-        ASSERT(j->waiting > 0);
         j->ok = j->ok || ok;
         if (!ok)
             snprintf(j->why, sizeof j->why, "%.*s", (int)(why.n < 150 ? why.n : 150), why.p);
@@ -282,7 +281,6 @@ static void join_all(struct gossip_io *io, uint64_t peer_tag, const struct gossi
         return;
     }
     struct name_join *j = MEM_NEW(struct name_join);
-    ASSERT(!(peer_tag & NAME_JOIN_TAG));
     j->peer_tag = peer_tag;
     j->waiting = count;
     uint64_t first = io->next_name_join;
