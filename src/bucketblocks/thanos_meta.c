@@ -149,9 +149,11 @@ static void put_files(struct buf *b, const struct thanos_meta *t)
         put_text(b, f->name);
         if (f->size_bytes)
             buf_printf(b, ",\n\t\t\t\t\"size_bytes\": %llu", (unsigned long long)f->size_bytes);
-        if (f->sha256.n)
-            buf_printf(b, ",\n\t\t\t\t\"hash\": {\n\t\t\t\t\t\"hashFunc\": \"SHA256\",\n\t\t\t\t\t\"value\": \"%.*s\"\n\t\t\t\t}",
-                       STR_ARG(f->sha256));
+        if (f->sha256.n) {
+            buf_c(b, ",\n\t\t\t\t\"hash\": {\n\t\t\t\t\t\"hashFunc\": \"SHA256\",\n\t\t\t\t\t\"value\": ");
+            put_text(b, f->sha256);
+            buf_c(b, "\n\t\t\t\t}");
+        }
         buf_c(b, "\n\t\t\t}");
     }
     if (t->files_count)
