@@ -2655,7 +2655,7 @@ static void each_attempt_is_overdue_and_begun_on_its_own(void **state)
     end(&w);
 }
 
-static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_only_when_it_is_overdue(void **state)
+static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once(void **state)
 {
     (void)state;
     struct world w;
@@ -2664,7 +2664,7 @@ static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_only_when_it
     advance(&w, 1000);
     log_for_a_peer(&w);
     advance(&w, 20000);
-    EXPECT(&w, "@0 attempt 1; @14500 hangs; fail 0; cancel");
+    EXPECT(&w, "@0 attempt 1; @1000 cancel; @14500 hangs; fail 0");
     end(&w);
 }
 
@@ -2877,7 +2877,7 @@ int main(void)
         cmocka_unit_test(who_is_not_among_the_members_asks_nobody),
         cmocka_unit_test(a_lender_that_is_missing_has_a_third_of_the_time_to_answer),
         cmocka_unit_test(each_attempt_is_overdue_and_begun_on_its_own),
-        cmocka_unit_test(an_attempt_that_a_peer_has_said_meanwhile_is_called_off_only_when_it_is_overdue),
+        cmocka_unit_test(an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_only_once),
         cmocka_unit_test(a_held_alert_is_logged_as_firing_and_is_no_news),
         cmocka_unit_test(a_notification_has_copies_of_the_labels_and_its_event_the_matchers_of_the_route),
         cmocka_unit_test(an_answer_at_the_deadline_is_too_late_for_a_retry_but_not_for_the_log),
