@@ -486,10 +486,12 @@ void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)
 {
     if (!p)
         return;
+    store_server_stop(p->store_api.server); /* its clients ask for rules, too */
     api_rules_stop(p->api_rules);
     rules_thread_stop(p->rules);
     alert_delivery_stop(p->delivery, drain_ms);
     replica_reading_quiesce(p->replicas);
+    p->store_api.server = NULL;
     p->rules = NULL;
     p->delivery = NULL;
 }
@@ -500,7 +502,6 @@ void prometheus_half_stop(struct prometheus_half *p)
         return;
     prometheus_half_quiesce(p, 0);
     atomic_store(&p->stopping, true);
-    store_server_stop(p->store_api.server);
     shipping_stop(p->shipping);
     loop_stop(p->loop);
     thread_join(&p->thread);

@@ -33,7 +33,7 @@ struct api_v1 *prometheus_half_api(struct prometheus_half *p);
 /* What this half tells to itself in other replicas, and hears from there. Any thread */
 extern const struct str_list prometheus_half_mesh_keys;
 void prometheus_half_heard(struct prometheus_half *p, struct str key, struct str bytes);
-/* The end, in this order: no more rules, and what they found is told; then the rest. NULL is fine in both. */
+/* The end, in this order: no more StoreAPI and rules, and what they found is told; then the rest. NULL is fine in both. */
 void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms);
 void prometheus_half_stop(struct prometheus_half *p); /* closes the store; frees */
 

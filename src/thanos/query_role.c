@@ -449,6 +449,7 @@ static int run(const struct command_line *cl)
         log_error("running command failed", LOG_ERR(&err));
     }
     store_server_stop(r->server);
+    role_process_deafen(&r->process);
     queries_stop(r->web.queries.pools[API_V1_QUERIES]);
     role_process_close(&r->process);
     role_web_deinit(&r->web);

@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """`tocsin store` and `tocsin query`: a pair's blocks in a bucket, asked as one, by a querier and by one above it; and what is said when the store is gone."""
+import contextlib
 import json
 import os
+import signal
+import socket
 import struct
 import subprocess
 import time
 import urllib.parse
 
 from compact_test import HOUR, START, make_bucket
-from harness import TOCSIN, Process, call, free_port, get_json, main, run, samples, scratch, wait_for
+from harness import TOCSIN, Process, Sink, call, free_port, get_json, main, run, samples, scratch, wait_for
 from protobuf_lib import field
 from shipping_test import server
 from tsdb_lib import write_request
@@ -229,6 +232,35 @@ def reflection_answers_each_question_of_a_call():
         rest = rest[end:]
 
 
+def a_querier_answers_what_is_under_way_at_sigterm():
+    querier, form = role("query"), b"query=vector(42)"
+    with socket.create_connection(("127.0.0.1", querier.port), timeout=20) as running:
+        running.sendall(b"POST /api/v1/query HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+                        b"Expect: 100-continue\r\nContent-Length: %d\r\n\r\n" % len(form))
+        assert b" 100 " in running.recv(4096)
+        querier.signal(signal.SIGTERM)
+        wait_for("the listener to close", lambda: run(["curl", "-s", f"127.0.0.1:{querier.port}/-/healthy"])[0] == 7)
+        running.sendall(form)
+        answer = running.makefile("rb").read()
+    assert b'"42"' in answer and querier.p.wait(20) == 0, (answer, querier.output())
+
+
+def a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
+    rules, grpc, slow = os.path.join(scratch(), "rules.yml"), free_port(), Sink(delay=2)  # which holds up the end
+    with open(rules, "w", encoding="utf-8") as f:
+        f.write("groups: [{name: some, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]")
+    process = server(scratch(), free_port(), f"--grpc-address=127.0.0.1:{grpc}",
+                     sections=f"rule_files: [{rules}]\nalerting: {{alertmanagers: [{{static_configs: [{{targets: ['127.0.0.1:{slow.port}']}}]}}]}}")
+    process.grpc = grpc
+    wait_for("the alert", lambda: slow.calls)
+    assert b"some" in grpc_call(process, "thanos.Rules/Rules", b"")
+    process.signal(signal.SIGTERM)
+    with contextlib.suppress(subprocess.CalledProcessError):
+        while process.alive():
+            grpc_call(process, "thanos.Rules/Rules", b"")
+    assert process.p.wait(20) == 0, process.output()
+
+
 def stores_are_named_in_files():
     folder = scratch()
 
@@ -317,4 +349,5 @@ if __name__ == "__main__":
           a_request_beyond_the_limits_fails, stores_are_named_in_files, by_interval_a_pair_has_no_gap_and_its_resets,
           exemplars_of_a_pair_are_one_list, reflection_answers_each_question_of_a_call, shards_share_the_series, a_time_that_counts_from_now_moves_on,
           over_tls_a_store_answers_those_it_trusts, a_series_that_ended_is_gone_from_a_pair, the_external_prefix_is_that_of_the_routes,
+          a_querier_answers_what_is_under_way_at_sigterm, a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped,
           a_request_may_come_in_snappy, a_dot_matches_a_line_break])
