@@ -65,14 +65,14 @@ static void round_of_uploads(void *arg)
     struct err err;
     bool more = false;
     const struct config *c = reload_config(s->process->reload);
-    atomic_store(&s->unseen, true);
+    const bool unseen = atomic_exchange(&s->unseen, true);
     if (c && !shipper_round(s->shipper, c->global.prometheus.external, clock_wall_ms(), &more, &err) && err.code != ERR_CANCELLED)
         log_warn("Shipping blocks failed; it is tried again", LOG_ERR(&err));
     if (more)
         s->looked = 0;
     else if (c)
         look_through(s);
-    atomic_store(&s->unseen, more);
+    atomic_store(&s->unseen, more || (unseen && !s->looked));
     loop_timer_in(s->loop, &s->next, more ? 0 : c ? SHIP_EVERY_MS : 1000);
     config_release(c);
 }

@@ -97,6 +97,7 @@ struct sidecar {
     struct prometheus_api *api;
     struct shipper *shipper;
     struct store_server *server;
+    bool cannot_serve;
     struct reloader *reloader;
     struct thread watcher, uploader, reloading;
     struct loop_call known; /* the external labels are */
@@ -172,6 +173,7 @@ static void serve(void *arg)
     s->server = role_grpc_start(&s->o->grpc, source, SERIES_CONCURRENT, &err);
     if (!s->server) {
         log_error("StoreAPI cannot be served", LOG_ERR(&err));
+        s->cannot_serve = true;
         role_process_end(&s->process);
         return;
     }
@@ -377,7 +379,7 @@ static int run(const struct command_line *cl)
     else
         log_error("running command failed", LOG_ERR(&err));
     stop(&s);
-    return ok ? 0 : 1;
+    return ok && !s.cannot_serve ? 0 : 1;
 }
 
 const struct role sidecar_role = {

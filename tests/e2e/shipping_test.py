@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import time
 
 from compact_test import HOUR, START, command, make_bucket, metas
 from harness import TOCSIN, Process, call, free_port, get_json, main, run, samples, scratch, wait_for
@@ -116,6 +117,28 @@ def a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
     shutil.rmtree(data)
 
 
+def a_sidecar_whose_grpc_port_is_taken_fails():
+    port = free_port()
+    server(scratch(), port)
+    wait_for("the server", ready(port))
+    code, _, err = run([TOCSIN, "sidecar", f"--prometheus.url=http://127.0.0.1:{port}", "--http-address=127.0.0.1:0",
+                        f"--grpc-address=127.0.0.1:{port}"], timeout=20)
+    assert code == 1 and "StoreAPI cannot be served" in err, (code, err)
+
+
+class Unlisted(S3):
+    def list(self, request, _query):
+        request.answer(403, b"<Error><Code>AccessDenied</Code></Error>")
+
+
+def uploaded_blocks_stay_until_they_are_found_in_the_bucket():
+    data, s3, port = make_data(12), Unlisted(), free_port()
+    process = server(data, port, f"--objstore.config={s3.config}", "--storage.tsdb.retention.time=4h", "--storage.tsdb.block-reload-interval=50ms")
+    wait_for("the uploads", lambda: len(uploaded(s3.bucket())) == 6 and "cannot be listed" in process.output())
+    time.sleep(0.5)  # rounds of retention
+    assert value_at(port, START + HOUR) == (START + HOUR) % 9973
+
+
 def reader_of(bucket, data, *more):
     port = free_port()
     server(data, port, command(bucket)[4], *more, labels="{server: a}")
@@ -180,4 +203,5 @@ def a_remote_read_that_breaks_off_between_frames_is_not_whole():
 if __name__ == "__main__":
     main([a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back, compaction_waits_for_the_uploads_of_somebody_else,
           a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers, a_remote_read_that_breaks_off_between_frames_is_not_whole,
+          a_sidecar_whose_grpc_port_is_taken_fails, uploaded_blocks_stay_until_they_are_found_in_the_bucket,
           a_block_that_cannot_be_shipped_stays_and_hides_nothing, long_steps_find_what_the_samples_would_give, a_damaged_download_is_told_and_fetched_again])
