@@ -19,6 +19,7 @@ struct api_rules {
     unsigned features;
     struct lock lock; /* guards groups and their files. Rank: 1 */
     struct api_groups groups;
+    bool is_behind; /* `groups` on the disk is: the last save failed */
 
     struct lock inbox_lock; /* guards the three after it. Rank: leaf */
     struct buf inbox;
@@ -62,13 +63,14 @@ static bool save(struct api_rules *r, bool *any, struct err *err)
         *any = true;
         ok = ok && write_space(r, space, err);
     }
-    if (*any && ok) {
+    if ((*any || r->is_behind) && ok) {
         buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
         api_groups_write(&r->groups, &all);
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all), err);
     }
     buf_deinit(&path);
     buf_deinit(&all);
+    r->is_behind = !ok;
     return ok || err_wrap(err, "rules of the API cannot be kept");
 }
 
@@ -218,10 +220,12 @@ bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf
     struct buf news = { 0 };
     bool any = false, ok;
     lock_take(&r->lock);
-    if (q->what == RULER_READ)
+    if (q->what == RULER_READ) {
         ok = read_groups(r, q, out, err);
-    else
-        ok = (q->what == RULER_SET ? set_group(r, q, &news, err) : delete_groups(r, q, &news, err)) && save(r, &any, err);
+    } else {
+        ok = q->what == RULER_SET ? set_group(r, q, &news, err) : delete_groups(r, q, &news, err);
+        ok = save(r, &any, err) && ok; /* "does not exist" has to be true on the disk, too */
+    }
     lock_give(&r->lock);
     tell(r, &news);
     if (any)

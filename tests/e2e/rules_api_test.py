@@ -89,5 +89,20 @@ def changes_and_reloads_do_not_lose_each_other():
     wait_for("all groups", lambda: groups(server) == expected)
 
 
+def a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt():
+    server = start("a", free_port(), free_port())
+    post(server, "/config/v1/rules/space", "g", "one", 1)
+    kept = server.folder + "/ruler/groups"
+    os.rename(kept, kept + ".aside")
+    os.mkdir(kept)
+    assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 500
+    os.rmdir(kept)
+    os.rename(kept + ".aside", kept)
+    assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 404
+    server.kill()
+    assert groups(start("a", free_port(), free_port(), storage=server.folder)) == [("rules.yml", "of a file")]
+
+
 if __name__ == "__main__":
-    main([replicas_have_the_same_rules, changes_and_reloads_do_not_lose_each_other])
+    main([replicas_have_the_same_rules, a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt,
+          changes_and_reloads_do_not_lose_each_other])
