@@ -267,7 +267,7 @@ static bool bind_listeners(struct app *a, struct err *err)
     go_duration_write(&shown, timeout_ns);
     const struct http_server_config config = {
         .listeners = listeners, .listeners_count = n,
-        .limits = { .timeout_ms = timeout_ns ? (timeout_ns + 999999) / 1000000 : 0,
+        .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
                                            ? (unsigned)a->o->web_max_connections : 0 },
         .hooks = web_access_hooks(a->access), .handle = web_access_serve, .arg = &a->web, .vital = is_vital,

@@ -1,6 +1,7 @@
 #include "process/api_queries.h"
 
 #include "base/stopwatch.h"
+#include "http/ip.h"
 #include "io/http_server.h"
 
 /* In the arena of the request. */
@@ -21,9 +22,10 @@ static struct api_query *query_of(struct query_job *j)
 static void write_origin(void *arg, struct json_writer *w)
 {
     const struct http_request *req = ((const struct api_call *)arg)->req;
-    size_t colon = str_rfind_byte(req->peer, ':');
+    struct str host, port;
+    const char *why;
     jw_key_object(w, STR("httpRequest"));
-    jw_kv(w, STR("clientIP"), colon == STR_NPOS ? req->peer : str_sub(req->peer, 0, colon));
+    jw_kv(w, STR("clientIP"), host_port_split(req->peer, &host, &port, &why) ? host : req->peer);
     jw_kv(w, STR("method"), req->method);
     jw_kv(w, STR("path"), req->path);
     jw_object_end(w);

@@ -67,7 +67,8 @@ static void parse_one(struct features *f, struct str name)
             log_warn(rows[i].warning ? rows[i].warning : "This feature is accepted and has no effect here", LOG_STR("feature", name));
         return;
     }
-    f->unknown = name;
+    if (name.n)
+        f->unknown = name;
 }
 
 bool features_parse(struct features *f, struct str_list lists, struct err *err)

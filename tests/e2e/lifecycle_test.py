@@ -625,6 +625,26 @@ def metrics_are_compressed_for_who_asks():
     assert "content-encoding" not in call(server.port, "GET", "/metrics")[1]
 
 
+def the_query_log_has_a_client_of_ipv6_without_brackets():
+    need_ipv6()
+    log, port = scratch() + "/queries", free_port()
+    Server(QUIET + f"global: {{query_log_file: {log}}}\n", extra=[f"--storage.tsdb.path={scratch()}", f"--web.listen-address=[::1]:{port}"])
+    assert call(port, "GET", "/api/v1/query?query=1", host="::1")[0] == 200
+    line = wait_for("the line", lambda: json.load(open(log, encoding="utf-8")))
+    assert line["httpRequest"]["clientIP"] == "::1", line
+
+
+def the_longest_timeout_does_not_overflow():
+    assert Server(QUIET, extra=["--web.timeout=2562047h47m16.854775807s"]).stop() == 0
+
+
+def every_unknown_feature_counts():
+    folder = scratch()
+    write(f"{folder}/c.yml", QUIET)
+    code, _, err = run([os.path.abspath(TOCSIN), "--config.check", "--config.file=c.yml", "--enable-feature=clasic-mode,"], cwd=folder)
+    assert code == 1 and "unknown option 'clasic-mode'" in err, (code, err)
+
+
 def a_request_that_takes_too_long_is_answered_503():
     server = Server(QUIET, extra=["--web.timeout=300ms"])
     os.unlink(server.config_path)
@@ -865,5 +885,6 @@ if __name__ == "__main__":
           what_another_user_left_keeps_out_no_silence_and_still_a_second_process, closed_standard_files_and_stray_signals_do_no_harm,
           with_too_few_files_the_start_ends_and_says_so, secrets_of_all_sections_are_tried_when_the_file_is_loaded,
           what_cannot_work_ends_start_and_check_alike_in_one_line, roles_try_their_folder_at_the_start_and_log_as_thanos,
+          the_query_log_has_a_client_of_ipv6_without_brackets, the_longest_timeout_does_not_overflow, every_unknown_feature_counts,
           the_metric_of_the_build_names_the_commit,
           a_reload_counts_the_receivers_in_use_and_names_the_half_that_would_go])
