@@ -44,6 +44,14 @@ def what_happens_is_recorded_everywhere():
     assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
 
 
+def metrics_name_a_webhook_without_its_secrets():
+    hook = Sink()
+    url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
+    s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
+    named = wait_for("the first event", lambda: [name for name in samples(s.port) if "webhook:" in name])
+    assert all(f'"webhook:{hook.url}in"' in name for name in named), named
+
+
 class Kafka:
     """A broker and a reader of one topic, both of librdkafka."""
 
@@ -99,4 +107,4 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
     wait_for("the last event, sent while it stopped", lambda: read("alertmanagerShutdownEvent"))
 
 
-main([what_happens_is_recorded_everywhere, kafka_is_told])
+main([what_happens_is_recorded_everywhere, metrics_name_a_webhook_without_its_secrets, kafka_is_told])
