@@ -391,15 +391,6 @@ static void hear(struct alert_thread *t, struct alert_mail *m)
     }
 }
 
-static void tell_events(void *arg, struct str to, struct str key, struct str bytes)
-{
-    struct alert_thread *t = arg;
-    if (to.n)
-        mesh_thread_send(t->mesh, to, key, bytes);
-    else
-        broadcast(t, key, bytes, false);
-}
-
 static void deliver(void *arg, struct mail *mail)
 {
     struct alert_thread *t = arg;
@@ -662,7 +653,7 @@ static bool start(struct alert_thread *t, struct err *err)
     register_metrics(t);
     dispatch_set_history(keeper_dispatch(t->keeper), history_log_core(t->history));
     if (t->mesh)
-        history_log_on_news(t->history, tell_events, t);
+        history_log_on_news(t->history, mesh_thread_send, t->mesh);
     return loop_thread_start(&t->reader, "reader", loop_new("reader"), err) && thread_start(&t->thread, "alert", run, t, err);
 }
 

@@ -298,18 +298,18 @@ void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str rec
         (void)gossip_io_broadcast(m->mesh.io, key, record, relay);
 }
 
-void mesh_thread_send(struct mesh_thread *m, struct str to, struct str key, struct str bytes)
+void mesh_thread_send(void *mesh_thread, struct str to, struct str key, struct str bytes)
 {
-    if (shares_alerts(m))
+    struct mesh_thread *m = mesh_thread;
+    if (to.n == 0)
+        mesh_thread_broadcast(m, key, bytes, false);
+    else if (shares_alerts(m))
         (void)gossip_io_send(m->mesh.io, to, key, bytes);
 }
 
 void mesh_thread_claim(void *mesh_thread, struct str to, struct str bytes)
 {
-    if (to.n)
-        mesh_thread_send(mesh_thread, to, STR(CLAIMS_MESH_KEY), bytes);
-    else if (shares_alerts(mesh_thread))
-        mesh_thread_broadcast(mesh_thread, STR(CLAIMS_MESH_KEY), bytes, false);
+    mesh_thread_send(mesh_thread, to, STR(CLAIMS_MESH_KEY), bytes);
 }
 
 /* ---- the mesh side ---- */

@@ -26,8 +26,8 @@ MUST_CHECK bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *ale
 struct str mesh_thread_name(const struct mesh_thread *m); /* this node's in the mesh; any thread */
 /* relay: heard from a peer and news here. Any thread. */
 void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str record, bool relay);
-void mesh_thread_send(struct mesh_thread *m, struct str to, struct str key, struct str bytes); /* to one tocsin member */
-void mesh_thread_claim(void *mesh_thread, struct str to, struct str bytes); /* to: one member, or empty: all tocsin ones */
+void mesh_thread_send(void *mesh_thread, struct str to, struct str key, struct str bytes); /* to: one tocsin member, or empty: all */
+void mesh_thread_claim(void *mesh_thread, struct str to, struct str bytes); /* the same, under the key of claims */
 /* Asks peers for what was missed; alert_thread_heard(id) when they have told. */
 void mesh_thread_hear(struct mesh_thread *m, uint64_t id);
 void mesh_thread_before_turn(struct mesh_thread *m); /* of a notification that waits for it: time to hear what peers have sent */

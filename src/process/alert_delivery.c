@@ -193,8 +193,9 @@ static struct str *copy_texts(struct arena *a, const struct str *v, size_t n)
     return out;
 }
 
-void alert_delivery_places(struct alert_delivery *d, struct arena *a, struct forward_places *out)
+void alert_delivery_places(void *alert_delivery, struct arena *a, struct forward_places *out)
 {
+    struct alert_delivery *d = alert_delivery;
     lock_take(&d->lock);
     *out = d->places;
     out->urls = copy_texts(a, d->places.urls, d->places.urls_count);

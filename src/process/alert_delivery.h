@@ -18,7 +18,7 @@ MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
 MUST_CHECK struct alert_delivery *alert_delivery_start(const struct process *p, struct discovery_stats *discovery, struct err *err);
 const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
 /* The Alertmanagers that are told now; in the arena. Any thread. */
-void alert_delivery_places(struct alert_delivery *d, struct arena *a, struct forward_places *out);
+void alert_delivery_places(void *alert_delivery, struct arena *a, struct forward_places *out);
 /* Once no rules run: what waits is sent, for at most drain_ms. NULL is fine. */
 void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
 

@@ -46,7 +46,7 @@ static bool write_space(struct api_rules *r, struct str space, struct err *err)
     if (api_groups_write_yaml(&r->groups, space, STR("groups"), &text))
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&text), err);
     else if (!r->process->fs->remove(r->process->fs, buf_view(&path), &missing) && missing.code != ERR_NOT_FOUND)
-        ok = err_set(err, missing.code, "%s", missing.text);
+        ok = err_copy(err, &missing);
     buf_deinit(&path);
     buf_deinit(&text);
     return ok;
@@ -82,7 +82,7 @@ static bool load(struct api_rules *r, struct err *err)
     buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
     bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
     if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) && missing.code != ERR_NOT_FOUND)
-        ok = err_set(err, missing.code, "%s", missing.text);
+        ok = err_copy(err, &missing);
     ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err) && save(r, &any, err);
     buf_deinit(&path);
     buf_deinit(&all);

@@ -293,11 +293,6 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
 
 /* ---- rules ---- */
 
-static void alertmanagers(void *arg, struct arena *a, struct forward_places *out)
-{
-    alert_delivery_places(((struct prometheus_half *)arg)->delivery, a, out);
-}
-
 static bool open_api_rules(struct prometheus_half *p, struct err *err)
 {
     if (p->process->options->ruler_path.n == 0 || p->process->options->agent)
@@ -322,8 +317,8 @@ static bool start_rules(struct prometheus_half *p, struct err *err)
     p->rules = rules_thread_start(&rules, err);
     p->api.rules = rules_thread_list;
     p->api.rules_arg = p->rules;
-    p->api.alertmanagers = alertmanagers;
-    p->api.alertmanagers_arg = p;
+    p->api.alertmanagers = alert_delivery_places;
+    p->api.alertmanagers_arg = p->delivery;
     return p->rules && (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
 }
 
@@ -427,7 +422,7 @@ static void describe_server(struct prometheus_half *p)
     p->api.receive_messages = p->process->options->web_remote_write_messages;
     p->api.is_agent = p->process->options->agent;
     p->api.admin_enabled = p->process->options->web_enable_admin_api;
-    p->api.version = STR("3.14.0");
+    p->api.version = STR(VERSION_OF_PROMETHEUS);
     p->api.revision = STR("tocsin-" TOCSIN_VERSION);
     p->api.cwd = getcwd(cwd, sizeof cwd) ? arena_str(&p->arena, str_c(cwd)) : STR_EMPTY;
     p->api.hostname = p->process->hostname;

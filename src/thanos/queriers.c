@@ -5,7 +5,6 @@
 #include "base/mem.h"
 #include "globalview/listed.h"
 #include "globalview/names_io.h"
-#include "http/client_config.h"
 #include "http/url.h"
 #include "io/clock_io.h"
 #include "io/fs_posix.h"
@@ -13,23 +12,14 @@
 #include "io/http_blocking.h"
 #include "thanos/query_answer.h"
 #include "thanos/query_message.h"
+#include "thanos/role.h"
 
 #define ANSWER_BYTES_MAX ((size_t)256 << 20)
 #define SERIES_A_MESSAGE 64
 
-struct peer_client { /* http_config */
-    struct http_client_config http;
-    const struct yaml_node *transport;
-};
-static const struct bind client_fields[] = {
-    BIND_INLINE(struct peer_client, http, &http_client_config_inline_bind),
-    BIND_TREE(struct peer_client, transport, "transport_config", "Accepted for compatibility."),
-};
-static const struct bind_type client_bind = BIND_TYPE("clientconfig.HTTPClientConfig", struct peer_client, client_fields);
-
 struct peer {
     const struct ruler_peers *given;
-    struct peer_client client;
+    struct role_client client;
     struct names names, grpc_names;
 };
 struct queriers_stats {
@@ -210,7 +200,7 @@ static bool peer_init(struct peer *p, const struct ruler_peers *given, struct qu
     p->given = given;
     p->names.lookups = p->grpc_names.lookups = &stats->lookups;
     p->names.failures = p->grpc_names.failures = &stats->lookup_failures;
-    if (!bind_document(&b, &client_bind, given->http, &p->client, err))
+    if (!bind_document(&b, &role_client_bind, given->http, &p->client, err))
         return false;
     if (given->user.n) {
         p->client.http.basic_auth = ARENA_NEW(a, struct http_basic_auth);

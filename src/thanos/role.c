@@ -169,6 +169,12 @@ void role_web_deinit(struct role_web *w)
     metric_stats_deinit(web_metrics, web_metrics_count, &w->door.stats);
 }
 
+static const struct bind client_fields[] = {
+    BIND_INLINE(struct role_client, http, &http_client_config_inline_bind),
+    BIND_TREE(struct role_client, transport, "transport_config", "Accepted for compatibility."),
+};
+const struct bind_type role_client_bind = BIND_TYPE("clientconfig.HTTPClientConfig", struct role_client, client_fields);
+
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
 {
     size_t n = 0, commas = 0;

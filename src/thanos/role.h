@@ -15,6 +15,7 @@
 #define TOCSIN_THANOS_ROLE_H
 
 #include "ctl/flag.h"
+#include "http/client_config.h"
 #include "io/http_server.h"
 #include "io/loop.h"
 #include "io/signals.h"
@@ -107,6 +108,13 @@ struct role_web {
 void role_web_init(struct role_web *w, struct role_process *p, const struct command *flags, struct str prefix, bool no_cors,
                    const struct str_list *features);
 void role_web_deinit(struct role_web *w); /* once the process is deaf and the queries have stopped */
+
+/* How a peer is reached: --prometheus.http-client, http_config. */
+struct role_client {
+    struct http_client_config http;
+    const struct yaml_node *transport;
+};
+extern const struct bind_type role_client_bind;
 
 /* The parts of comma separated lists, all behind each other: "a,b" "c" is a, b, c. In the arena. */
 struct str_list role_split_lists(struct arena *a, const struct str_list *lists);

@@ -415,11 +415,6 @@ static bool start_rules(struct rule_role *r, struct err *err)
     return r->rules != NULL;
 }
 
-static void alertmanagers(void *arg, struct arena *a, struct forward_places *out)
-{
-    alert_delivery_places(((struct rule_role *)arg)->delivery, a, out);
-}
-
 static bool open_web(struct rule_role *r, struct err *err)
 {
     struct api_v1 *api = &r->web.api;
@@ -427,8 +422,8 @@ static bool open_web(struct rule_role *r, struct err *err)
     api->ruler = &r->labels;
     api->rules = rules_thread_list;
     api->rules_arg = r->rules;
-    api->alertmanagers = alertmanagers;
-    api->alertmanagers_arg = r;
+    api->alertmanagers = alert_delivery_places;
+    api->alertmanagers_arg = r->delivery;
     r->web.control.backend = (struct api_backend){ .arg = r, .ask = ask_control, .config = config_now };
     r->web.door.lifecycle_open = true;
     return role_process_open(&r->process, err);

@@ -77,22 +77,12 @@ static const struct metric_desc descs[] = {
            "Timestamp of the last successful heartbeat in seconds."),
 };
 
-struct client_file { /* --prometheus.http-client */
-    struct http_client_config http;
-    const struct yaml_node *transport;
-};
-static const struct bind client_fields[] = {
-    BIND_INLINE(struct client_file, http, &http_client_config_inline_bind),
-    BIND_TREE(struct client_file, transport, "transport_config", "Accepted for compatibility."),
-};
-static const struct bind_type client_bind = BIND_TYPE("HTTPClientConfig", struct client_file, client_fields);
-
 struct sidecar {
     const struct sidecar_options *o;
     struct role_process process;
     struct role_bucket bucket;
     struct yaml_doc client_doc;
-    struct client_file client;
+    struct role_client client;
     struct http_blocking *line;
     struct prometheus_api *api;
     struct shipper *shipper;
@@ -305,7 +295,7 @@ static bool read_client(struct sidecar *s, struct err *err)
     struct str yaml;
     struct binding b = { .arena = s->process.arena, .ignores_unknown = true };
     bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file, &yaml, err) && yaml_parse(&s->client_doc, yaml, err) &&
-              bind_document(&b, &client_bind, s->client_doc.root, &s->client, err) && http_client_config_check(&b, &s->client.http, err) &&
+              bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) && http_client_config_check(&b, &s->client.http, err) &&
               http_client_config_check_build(&s->client.http, err);
     return ok || err_wrap(err, "--prometheus.http-client");
 }
