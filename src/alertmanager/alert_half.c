@@ -128,19 +128,14 @@ static bool start(struct alert_half *h, struct err *err)
     return h->alerts != NULL;
 }
 
-struct alert_half *alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct err *err)
+bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct alert_half **out, struct err *err)
 {
-    struct alert_half *h = MEM_NEW(struct alert_half);
+    struct alert_half *h = *out = MEM_NEW(struct alert_half);
     h->process = p;
     h->o = *mesh;
     register_metrics(h);
-    if (!start(h, err)) {
-        alert_half_stop(h);
-        alert_half_free(h);
-        return NULL;
-    }
     reload_add(p->reload, &(struct reload_participant){ .arg = h, .prepare = prepare, .commit = commit, .drop = drop, .ended = ended });
-    return h;
+    return start(h, err);
 }
 
 void alert_half_tell(void *alert_half, struct str key, struct str bytes)
@@ -167,7 +162,7 @@ uint64_t alert_half_source(const struct alert_half *h)
 
 void alert_half_quiesce(struct alert_half *h, int64_t drain_ms)
 {
-    if (!h)
+    if (!h || !h->alerts)
         return;
     alert_thread_quiesce(h->alerts);
     const mono_ms end = mono_add(clock_mono(), drain_ms);

@@ -10,8 +10,8 @@
 
 struct alert_half;
 /* Restores the stores, binds the mesh and starts the threads. Nothing is notified and nobody joined before the first
- * configuration is committed. */
-MUST_CHECK struct alert_half *alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct err *err);
+ * configuration is committed. *out is to be stopped and freed after a failure, too: its metrics may be read until then. */
+MUST_CHECK bool alert_half_start(const struct process *p, const struct mesh_thread_options *mesh, struct alert_half **out, struct err *err);
 void alert_half_tell(void *alert_half, struct str key, struct str bytes); /* to the mesh, if there is one; any thread */
 void alert_half_ask(void *alert_half, struct api_ask *q); /* any thread */
 /* Would a silence be accepted now? If not, `why` gets the reason. Any thread. */

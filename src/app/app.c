@@ -185,8 +185,7 @@ static bool start_alert_half(struct app *a, struct err *err)
 {
     const struct mesh_thread_options mesh = { .fatal = request_failed_end, .other_keys = prometheus_half_mesh_keys,
                                               .other = from_mesh, .arg = a };
-    a->alerts = alert_half_start(&a->process, &mesh, err);
-    if (!a->alerts)
+    if (!alert_half_start(&a->process, &mesh, &a->alerts, err))
         return false;
     a->process.alerts.ask = alert_half_ask;
     a->process.alerts.tell = alert_half_tell;
@@ -199,8 +198,7 @@ static bool start_prometheus_half(struct app *a, const struct config *c, struct 
 {
     const struct prometheus_half_options options = { .process = &a->process, .config = c, .route_prefix = a->web.prefix,
                                                      .started = a->api.backend.started, .replay = &a->replay };
-    a->prometheus = prometheus_half_start(&options, err);
-    if (!a->prometheus)
+    if (!prometheus_half_start(&options, &a->prometheus, err))
         return false;
     a->web.v1 = prometheus_half_api(a->prometheus);
     return true;

@@ -462,19 +462,16 @@ static bool start(struct prometheus_half *p, struct err *err)
            start_scraping(p, err) && shipping_start(p->shipping, err) && start_store_api(p, err);
 }
 
-struct prometheus_half *prometheus_half_start(const struct prometheus_half_options *options, struct err *err)
+bool prometheus_half_start(const struct prometheus_half_options *options, struct prometheus_half **out, struct err *err)
 {
-    struct prometheus_half *p = MEM_NEW(struct prometheus_half);
+    struct prometheus_half *p = *out = MEM_NEW(struct prometheus_half);
     p->o = *options;
     p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
     describe_server(p);
     p->loop = loop_new_timed("tsdb");
     p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
-    if (start(p, err))
-        return p;
-    prometheus_half_stop(p);
-    return NULL;
+    return start(p, err);
 }
 
 void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)

@@ -818,6 +818,26 @@ def the_metric_of_the_build_names_the_commit():
     assert any(name.startswith("tocsin_build_info") and f'revision="{commit}"' in name for name in samples(Server(QUIET).port))
 
 
+def metrics_are_asked_for_safely_while_a_start_fails():
+    first = Server(QUIET)
+
+    def ask(server):
+        while server.alive():
+            try:
+                call(server.port, "GET", "/metrics")
+            except (OSError, http.client.HTTPException):
+                time.sleep(0.001)
+
+    for storage, flags in 3 * [(first.folder, []), (None, [f"--grpc-address=127.0.0.1:{first.port}"])]:  # one half fails, or the other
+        server = Server(QUIET + "scrape_configs: []\n", storage=storage, extra=[f"--storage.tsdb.path={scratch()}", *flags], wait=False)
+        askers = [threading.Thread(target=ask, args=[server]) for _ in range(4)]
+        for asker in askers:
+            asker.start()
+        for asker in askers:
+            asker.join()
+        assert server.p.wait() == 1 and all("level=" in line for line in server.output().splitlines()), server.output()[:3000]
+
+
 def a_taken_port_is_an_error_at_start():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -886,5 +906,6 @@ if __name__ == "__main__":
           with_too_few_files_the_start_ends_and_says_so, secrets_of_all_sections_are_tried_when_the_file_is_loaded,
           what_cannot_work_ends_start_and_check_alike_in_one_line, roles_try_their_folder_at_the_start_and_log_as_thanos,
           the_query_log_has_a_client_of_ipv6_without_brackets, the_longest_timeout_does_not_overflow, every_unknown_feature_counts,
+          metrics_are_asked_for_safely_while_a_start_fails,
           the_metric_of_the_build_names_the_commit,
           a_reload_counts_the_receivers_in_use_and_names_the_half_that_would_go])
