@@ -185,8 +185,7 @@ static bool start_alert_half(struct app *a, struct err *err)
 {
     const struct mesh_thread_options mesh = { .fatal = request_failed_end, .other_keys = prometheus_half_mesh_keys,
                                               .other = from_mesh, .arg = a };
-    a->alerts = alert_half_start(&a->process, &mesh, err);
-    if (!a->alerts)
+    if (!alert_half_start(&a->process, &mesh, &a->alerts, err))
         return false;
     a->process.alerts.ask = alert_half_ask;
     a->process.alerts.tell = alert_half_tell;
@@ -199,8 +198,7 @@ static bool start_prometheus_half(struct app *a, const struct config *c, struct 
 {
     const struct prometheus_half_options options = { .process = &a->process, .config = c, .route_prefix = a->web.prefix,
                                                      .started = a->api.backend.started, .replay = &a->replay };
-    a->prometheus = prometheus_half_start(&options, err);
-    if (!a->prometheus)
+    if (!prometheus_half_start(&options, &a->prometheus, err))
         return false;
     a->web.v1 = prometheus_half_api(a->prometheus);
     return true;
@@ -267,7 +265,7 @@ static bool bind_listeners(struct app *a, struct err *err)
     go_duration_write(&shown, timeout_ns);
     const struct http_server_config config = {
         .listeners = listeners, .listeners_count = n,
-        .limits = { .timeout_ms = timeout_ns ? (timeout_ns + 999999) / 1000000 : 0,
+        .limits = { .timeout_ms = timeout_ns ? (timeout_ns - 1) / 1000000 + 1 : 0,
                     .connections_max = !a->has_alerts && a->o->web_max_connections > 0
                                            ? (unsigned)a->o->web_max_connections : 0 },
         .hooks = web_access_hooks(a->access), .handle = web_access_serve, .arg = &a->web, .vital = is_vital,

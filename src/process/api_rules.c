@@ -19,6 +19,7 @@ struct api_rules {
     unsigned features;
     struct lock lock; /* guards groups and their files. Rank: 1 */
     struct api_groups groups;
+    bool is_behind; /* `groups` on the disk is: the last save failed */
 
     struct lock inbox_lock; /* guards the three after it. Rank: leaf */
     struct buf inbox;
@@ -45,7 +46,7 @@ static bool write_space(struct api_rules *r, struct str space, struct err *err)
     if (api_groups_write_yaml(&r->groups, space, STR("groups"), &text))
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&text), err);
     else if (!r->process->fs->remove(r->process->fs, buf_view(&path), &missing) && missing.code != ERR_NOT_FOUND)
-        ok = err_set(err, missing.code, "%s", missing.text);
+        ok = err_copy(err, &missing);
     buf_deinit(&path);
     buf_deinit(&text);
     return ok;
@@ -62,13 +63,14 @@ static bool save(struct api_rules *r, bool *any, struct err *err)
         *any = true;
         ok = ok && write_space(r, space, err);
     }
-    if (*any && ok) {
+    if ((*any || r->is_behind) && ok) {
         buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
         api_groups_write(&r->groups, &all);
         ok = fs_replace_file(r->process->fs, buf_view(&path), buf_view(&all), err);
     }
     buf_deinit(&path);
     buf_deinit(&all);
+    r->is_behind = !ok;
     return ok || err_wrap(err, "rules of the API cannot be kept");
 }
 
@@ -80,7 +82,7 @@ static bool load(struct api_rules *r, struct err *err)
     buf_printf(&path, "%.*s/groups", STR_ARG(r->process->options->ruler_path));
     bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
     if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) && missing.code != ERR_NOT_FOUND)
-        ok = err_set(err, missing.code, "%s", missing.text);
+        ok = err_copy(err, &missing);
     ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err) && save(r, &any, err);
     buf_deinit(&path);
     buf_deinit(&all);
@@ -218,10 +220,12 @@ bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf
     struct buf news = { 0 };
     bool any = false, ok;
     lock_take(&r->lock);
-    if (q->what == RULER_READ)
+    if (q->what == RULER_READ) {
         ok = read_groups(r, q, out, err);
-    else
-        ok = (q->what == RULER_SET ? set_group(r, q, &news, err) : delete_groups(r, q, &news, err)) && save(r, &any, err);
+    } else {
+        ok = q->what == RULER_SET ? set_group(r, q, &news, err) : delete_groups(r, q, &news, err);
+        ok = save(r, &any, err) && ok; /* "does not exist" has to be true on the disk, too */
+    }
     lock_give(&r->lock);
     tell(r, &news);
     if (any)

@@ -294,11 +294,6 @@ static bool start_queries(struct prometheus_half *p, struct err *err)
 
 /* ---- rules ---- */
 
-static void alertmanagers(void *arg, struct arena *a, struct forward_places *out)
-{
-    alert_delivery_places(((struct prometheus_half *)arg)->delivery, a, out);
-}
-
 static bool open_api_rules(struct prometheus_half *p, struct err *err)
 {
     if (p->process->options->ruler_path.n == 0 || p->process->options->agent)
@@ -323,8 +318,8 @@ static bool start_rules(struct prometheus_half *p, struct err *err)
     p->rules = rules_thread_start(&rules, err);
     p->api.rules = rules_thread_list;
     p->api.rules_arg = p->rules;
-    p->api.alertmanagers = alertmanagers;
-    p->api.alertmanagers_arg = p;
+    p->api.alertmanagers = alert_delivery_places;
+    p->api.alertmanagers_arg = p->delivery;
     return p->rules && (!p->api_rules || api_rules_join(p->api_rules, rules_thread_refresh, p->rules, err));
 }
 
@@ -428,7 +423,7 @@ static void describe_server(struct prometheus_half *p)
     p->api.receive_messages = p->process->options->web_remote_write_messages;
     p->api.is_agent = p->process->options->agent;
     p->api.admin_enabled = p->process->options->web_enable_admin_api;
-    p->api.version = STR("3.14.0");
+    p->api.version = STR(VERSION_OF_PROMETHEUS);
     p->api.revision = STR("tocsin-" TOCSIN_VERSION);
     p->api.cwd = getcwd(cwd, sizeof cwd) ? arena_str(&p->arena, str_c(cwd)) : STR_EMPTY;
     p->api.hostname = p->process->hostname;
@@ -468,19 +463,16 @@ static bool start(struct prometheus_half *p, struct err *err)
            start_scraping(p, err) && shipping_start(p->shipping, err) && start_store_api(p, err);
 }
 
-struct prometheus_half *prometheus_half_start(const struct prometheus_half_options *options, struct err *err)
+bool prometheus_half_start(const struct prometheus_half_options *options, struct prometheus_half **out, struct err *err)
 {
-    struct prometheus_half *p = MEM_NEW(struct prometheus_half);
+    struct prometheus_half *p = *out = MEM_NEW(struct prometheus_half);
     p->o = *options;
     p->process = options->process;
     arena_init(&p->arena, ARENA_NO_LIMIT);
     describe_server(p);
     p->loop = loop_new_timed("tsdb");
     p->timer = (struct loop_timer){ .fire = maintain, .arg = p };
-    if (start(p, err))
-        return p;
-    prometheus_half_stop(p);
-    return NULL;
+    return start(p, err);
 }
 
 void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)
@@ -488,10 +480,12 @@ void prometheus_half_quiesce(struct prometheus_half *p, int64_t drain_ms)
     if (!p)
         return;
     atomic_store(&p->stopping, true);
+    store_server_stop(p->store_api.server); /* its clients ask for rules, too */
     api_rules_stop(p->api_rules);
     rules_thread_stop(p->rules);
     alert_delivery_stop(p->delivery, drain_ms);
     replica_reading_quiesce(p->replicas);
+    p->store_api.server = NULL;
     p->rules = NULL;
     p->delivery = NULL;
 }
@@ -501,7 +495,6 @@ void prometheus_half_stop(struct prometheus_half *p)
     if (!p)
         return;
     prometheus_half_quiesce(p, 0);
-    store_server_stop(p->store_api.server);
     shipping_stop(p->shipping);
     loop_stop(p->loop);
     thread_join(&p->thread);

@@ -77,26 +77,17 @@ static const struct metric_desc descs[] = {
            "Timestamp of the last successful heartbeat in seconds."),
 };
 
-struct client_file { /* --prometheus.http-client */
-    struct http_client_config http;
-    const struct yaml_node *transport;
-};
-static const struct bind client_fields[] = {
-    BIND_INLINE(struct client_file, http, &http_client_config_inline_bind),
-    BIND_TREE(struct client_file, transport, "transport_config", "Accepted for compatibility."),
-};
-static const struct bind_type client_bind = BIND_TYPE("HTTPClientConfig", struct client_file, client_fields);
-
 struct sidecar {
     const struct sidecar_options *o;
     struct role_process process;
     struct role_bucket bucket;
     struct yaml_doc client_doc;
-    struct client_file client;
+    struct role_client client;
     struct http_blocking *line;
     struct prometheus_api *api;
     struct shipper *shipper;
     struct store_server *server;
+    bool cannot_serve;
     struct reloader *reloader;
     struct thread watcher, uploader, reloading;
     struct loop_call known; /* the external labels are */
@@ -172,6 +163,7 @@ static void serve(void *arg)
     s->server = role_grpc_start(&s->o->grpc, source, SERIES_CONCURRENT, &err);
     if (!s->server) {
         log_error("StoreAPI cannot be served", LOG_ERR(&err));
+        s->cannot_serve = true;
         role_process_end(&s->process);
         return;
     }
@@ -303,7 +295,7 @@ static bool read_client(struct sidecar *s, struct err *err)
     struct str yaml;
     struct binding b = { .arena = s->process.arena, .ignores_unknown = true };
     bool ok = role_text(s->process.arena, "prometheus.http-client", o->client, o->client_file, &yaml, err) && yaml_parse(&s->client_doc, yaml, err) &&
-              bind_document(&b, &client_bind, s->client_doc.root, &s->client, err) && http_client_config_check(&b, &s->client.http, err) &&
+              bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) && http_client_config_check(&b, &s->client.http, err) &&
               http_client_config_check_build(&s->client.http, err);
     return ok || err_wrap(err, "--prometheus.http-client");
 }
@@ -377,7 +369,7 @@ static int run(const struct command_line *cl)
     else
         log_error("running command failed", LOG_ERR(&err));
     stop(&s);
-    return ok ? 0 : 1;
+    return ok && !s.cannot_serve ? 0 : 1;
 }
 
 const struct role sidecar_role = {
