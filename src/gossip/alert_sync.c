@@ -15,6 +15,7 @@
  * A1  Answers that need work (LIST, NEWS) are jobs; a step does at most SLICE of it and asks to be called again.
  * A2  A peer has at most one list job (a newer digest replaces it) and FETCHES_MAX fetch jobs.
  * A3  Within one round an alert is asked for once, whoever lists it; the next round asks again if it did not come.
+ * A4  A digest is dropped by who does not know its sender yet. So if a peer's first word is a digest that differs, it is asked at once.
  * Hashes do not contain times: alerts are re-sent every minute, to some replicas a moment earlier than to others, and
  * would always differ. Times matter only when an alert is about to be forgotten, and such alerts are named one by one. */
 #include "gossip/alert_sync.h"
@@ -55,6 +56,7 @@ struct fetch_job {
 };
 struct sync_peer {
     struct str name; /* behind the struct */
+    bool knows_us;   /* it has said something */
     struct list_job list;
     struct fetch_job *fetches; /* oldest first */
 };
@@ -382,8 +384,13 @@ static void take_message(struct alert_sync *s, struct str key, struct str bytes)
                     : str_eq(key, STR(ALERT_SYNC_LIST)) ? take_list(s, p, bytes)
                     : str_eq(key, STR(ALERT_SYNC_FETCH)) ? take_fetch(p, bytes)
                                                          : false);
-    if (!ok)
+    if (!ok) {
         counter_add(&s->stats->refused, 1);
+        return;
+    }
+    if (!p->knows_us && p->list.active) /* A4 */
+        s->round_at = s->now;
+    p->knows_us = true;
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------------------------------------------- */

@@ -333,6 +333,30 @@ static void a_newcomer_does_not_wait_for_the_round_and_work_is_sliced(void **sta
     assert_true(steps > 20000 / 256); /* no step served more than a slice */
 }
 
+/* One that is back under its old name is a member for the others a moment after they are for it. */
+static void who_asked_before_it_was_known_asks_again_when_it_is(void **state)
+{
+    (void)state;
+    begin(2);
+    pass(3 * ALERT_SYNC_INTERVAL_MS);
+    meet(0, 1, ALERT_SYNC_PEER_DOWN);
+    meet(1, 0, ALERT_SYNC_PEER_DOWN);
+    put(1, fp(1), wall + 300000, wall - 5000);
+    put(0, fp(1), wall, wall);
+    meet(1, 0, ALERT_SYNC_PEER_UP);
+    pass(1500);
+    assert_int_equal(counter_get(&sides[0].stats.refused), 1);
+    const uint64_t sent = counter_get(&sides[1].stats.digests_sent);
+    meet(0, 1, ALERT_SYNC_PEER_UP);
+    pass(2000);
+    struct alert_sync_entry e = { 0 };
+    assert_true(lookup(&sides[1], fp(1), &e) && resolved(&e));
+    put(0, fp(2), wall + 300000, wall);
+    step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
+    pass(2000);
+    assert_int_equal(counter_get(&sides[1].stats.digests_sent), sent + 1); /* once */
+}
+
 static void strangers_and_damage_are_refused(void **state)
 {
     (void)state;
@@ -624,6 +648,7 @@ int main(void)
         T(what_is_resent_to_one_does_not_expire_at_the_others),
         T(two_peers_are_not_asked_for_the_same),
         T(a_newcomer_does_not_wait_for_the_round_and_work_is_sliced),
+        T(who_asked_before_it_was_known_asks_again_when_it_is),
         T(strangers_and_damage_are_refused),
         T(nobody_is_asked_when_alone),
         T(the_mix_is_splitmix64),
