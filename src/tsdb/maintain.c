@@ -40,12 +40,14 @@ static void write_waiting(struct tsdb *db)
 
 bool tsdb_is_stalled(struct tsdb *db)
 {
-    return db->head.has_wal && atomic_load_explicit(&db->head.wal.is_stalled, memory_order_relaxed);
+    const struct head *h = &db->head;
+    return (h->has_wal && h->wal.is_stalled) || (h->has_wbl && h->wbl.is_stalled); /* late samples come back from the second only */
 }
 
 bool tsdb_catch_up(struct tsdb *db, struct err *err)
 {
-    return !tsdb_is_stalled(db) || wal_flush(&db->head.wal, err) || err_wrap(err, "write to WAL");
+    struct head *h = &db->head;
+    return !tsdb_is_stalled(db) || (wal_flush(&h->wal, err) && (!h->has_wbl || wal_flush(&h->wbl, err))) || err_wrap(err, "write to WAL");
 }
 
 /* ---- head ---- */

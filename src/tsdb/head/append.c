@@ -878,7 +878,7 @@ static bool head_commit(struct appender *base, struct err *err)
             struct wal_item item = { str_of(a->packed_bytes.p + p->at, p->n), p->compression, NULL };
             struct err ignored;
             if (!wal_log(&a->h->wbl, &item, 1, &ignored))
-                counter_add_shared(&a->h->stats.refused, 1); /* the log has the samples, too */
+                counter_add_shared(&a->h->stats.refused, 1); /* a kill loses them */
         }
     }
     struct head *h = a->h;
