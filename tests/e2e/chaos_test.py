@@ -61,11 +61,12 @@ def write_file(name, text):
 
 
 class Replica(NetNode):
-    """With a disk and a clock of its own. It finds its peers and the receiver by their names."""
+    """With a disk and a clock of its own. It finds its peers and the receiver by their names. Two come back under their old names, one as another."""
 
     def __init__(self, world, index, disk, resolv, flags):
         self.disk, self.store, self.skew_file = disk, disk.path + "/store", write_file("skew", "\0" * 8)
-        super().__init__(world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, [f"--storage.tsdb.path={self.store}", *flags])
+        flags = [f"--storage.tsdb.path={self.store}", *flags] + [f"--cluster.peer-name=n{index}"] * (index < 2)
+        super().__init__(world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags)
 
     def begin(self, wait=True, **_):
         super().begin(storage=self.disk.path, env={"REPLICA": str(self.index), "LD_PRELOAD": self.cluster.preload, "SKEW_FILE": self.skew_file})
