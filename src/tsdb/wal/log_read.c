@@ -183,7 +183,8 @@ static bool take_fragment(struct wal_reader *r, size_t left, bool *whole, struct
     size_t have;
     if (!peek(r, left, &p, &have, err))
         return false;
-    ASSERT(have >= left); /* the buffer ends at a page's end */
+    if (have < left) /* L1 pads what there is: the file was cut since its first byte was seen */
+        return corrupt(r, err, "last record is torn");
     unsigned type = p[0] & 7u;
     size_t n = get_be16(p + 1);
     uint32_t want = get_be32(p + 3);

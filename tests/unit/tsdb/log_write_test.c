@@ -289,6 +289,24 @@ static void a_reader_names_the_damage_and_the_end_of_the_last_whole_record(void 
     assert_string_equal(read_all(1, 2, 8), "c@1:8-16 | open WAL segment: 2: open w/00000002: no such file or directory | 1:16");
 }
 
+static void a_segment_that_is_cut_while_it_is_read_is_damaged(void **state)
+{
+    struct wal_reader r;
+    struct str record;
+    bool got;
+    (void)state;
+    give_segment(0, "01:a 01:b =0 =0 =0 =0 =0 =0 =0 =0 01:c 01:d"); /* what is read ahead from b on ends behind c */
+    assert_true(wal_reader_open(&r, fs, STR("w"), 0, 0, 8, &err));
+    while (r.offset < 8 * PAGE)
+        assert_true(wal_reader_next(&r, &record, &got, &err) && got);
+    struct fs_file *f;
+    assert_true(fs->open(fs, STR("w/00000000"), FS_WRITE, &f, &err) && fs->truncate(fs, f, 0, &err));
+    fs->close(fs, f);
+    assert_false(wal_reader_next(&r, &record, &got, &err));
+    assert_string_equal(err.text, "corruption in segment w/00000000 at 262144: last record is torn");
+    wal_reader_close(&r);
+}
+
 static void the_type_of_a_record_shows_unless_zstd_has_packed_it(void **state)
 {
     static const enum wal_compression ways[] = { WAL_PLAIN, WAL_SNAPPY, WAL_ZSTD };
@@ -432,6 +450,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_record_is_packed_from_32_bytes_on_and_only_if_that_makes_it_shorter, setup, teardown),
         cmocka_unit_test_setup_teardown(the_size_of_a_log_is_that_of_its_files_and_of_those_one_folder_deep, setup, teardown),
         cmocka_unit_test_setup_teardown(a_reader_names_the_damage_and_the_end_of_the_last_whole_record, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_segment_that_is_cut_while_it_is_read_is_damaged, setup, teardown),
         cmocka_unit_test_setup_teardown(the_type_of_a_record_shows_unless_zstd_has_packed_it, setup, teardown),
         cmocka_unit_test_setup_teardown(segments_are_listed_by_number_and_a_repair_lasts, setup, teardown),
         cmocka_unit_test_setup_teardown(times_are_known_by_stretch_until_their_segment_goes, setup, teardown),
