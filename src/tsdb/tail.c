@@ -65,14 +65,19 @@ static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uin
     return t->reading;
 }
 
+static bool is_damage(const struct err *err) /* T5 */
+{
+    return err->code == ERR_CORRUPT || err->code == ERR_NOT_FOUND;
+}
+
 static bool begin_checkpoint(struct tsdb_tail *t, uint32_t number, struct err *err)
 {
     struct wal_segments s = { 0 };
     struct str dir = path_set(&t->dir, "%s", CHECKPOINT_PATH(wal_dir(t), number).p);
-    t->has_checkpoint = t->in_checkpoint = true;
     t->checkpoint = number;
     bool ok = wal_segments_list(t->db->fs, dir, &s, err) && (s.n == 0 || open_reader(t, dir, s.v[0], s.v[s.n - 1], 0, err));
-    t->in_checkpoint = !ok || t->reading;
+    t->has_checkpoint = ok || is_damage(err); /* else it is tried again */
+    t->in_checkpoint = ok ? t->reading : t->has_checkpoint;
     wal_segments_deinit(&s);
     return ok;
 }
@@ -286,7 +291,7 @@ static bool tsdb_tail_next(struct tail *base, struct tail_batch *out, bool *got,
     enum step last = STEP_AGAIN;
     for (unsigned idle = 0; last == STEP_AGAIN && idle < IDLE_RECORDS; idle++) {
         last = step(t, out, err);
-        if (last == STEP_FAILED && (err->code == ERR_CORRUPT || err->code == ERR_NOT_FOUND)) {
+        if (last == STEP_FAILED && is_damage(err)) {
             last = leave_out(t, err) ? STEP_AGAIN : STEP_END;
             out->next = place_now(t);
             *err = (struct err){ 0 };
