@@ -30,7 +30,7 @@ static const struct metric_desc head_rows[] = {
     METRIC(COUNTER, struct head_stats, wbl_corruptions, "tocsin_tsdb_wbl_corruptions_total", "Write-behind logs that were repaired."),
     METRIC(COUNTER, struct head_stats, duplicates, "tocsin_tsdb_duplicate_samples_total", "Samples refused because their time had another value."),
     METRIC(COUNTER, struct head_stats, unknown_refs, "tocsin_tsdb_replay_unknown_references_total", "Records of the log that named no known series."),
-    METRIC(COUNTER, struct head_stats, refused, "tocsin_tsdb_refused_samples_total", "Samples refused because the disk was full and the bound on memory reached, or because their series was new close to --memory.limit."),
+    METRIC(COUNTER, struct head_stats, refused, "tocsin_tsdb_refused_samples_total", "Samples refused because the disk was full and the bound on memory reached, or because their series was new close to --memory.limit or had too many chunks."),
 };
 
 static const struct metric_desc db_rows[] = {

@@ -328,8 +328,6 @@ static void parts_close(struct head_appender *a)
 static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, int64_t t)
 {
     struct part *p = &a->parts[i];
-    if (p->bytes.n > RECORD_BYTES)
-        parts_close(a);
     if (p->bytes.n == 0) {
         p->ref0 = ref;
         p->t0 = t;
@@ -467,6 +465,8 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
     if (again)
         return APPEND_OK;
     size_t part = histogram_part(h, fh);
+    if (a->parts[part].bytes.n > RECORD_BYTES) /* first: it forgets the kinds */
+        parts_close(a);
     note_kind(a, slot, 1 + part);
     struct part *p = part_for(a, part, s->ref, t);
     record_histogram_item(&p->bytes, p->ref0, p->t0, s->ref, t, h, fh);
@@ -744,6 +744,8 @@ static __attribute__((noinline)) void apply(struct head_appender *a, const struc
         done->histograms += p->kind != PENDING_FLOAT;
         done->mint = p->t < done->mint ? p->t : done->mint;
         done->maxt = p->t > done->maxt ? p->t : done->maxt;
+    } else if (series_is_crowded(p->series)) {
+        refuse(a, APPEND_REFUSED);
     }
 }
 

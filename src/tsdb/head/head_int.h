@@ -35,6 +35,8 @@
 #define HISTOGRAM_CHUNK_BYTES 1024
 #define HISTOGRAM_SAMPLES_MIN 10
 #define OOO_CHUNK_SAMPLES     32
+#define CHUNK_SPAN_MAX_MS     (49 * 24 * 3600 * INT64_C(1000)) /* fits head_chunk.span */
+#define FULL_CHUNKS_MAX       50000 /* of a series; with the slack of their list they fit 16 bits */
 #define BLOCK_MS              (2 * 3600 * INT64_C(1000))
 #define SERIES_PER_SEGMENT    2048
 #define SERIES_SEGMENTS       32768 /* 67 million series */
@@ -253,7 +255,11 @@ void head_sort(const struct head *h, uint32_t *slots, size_t n);
 
 /* ---- series.c: samples of one series; its stripe is held ---- */
 
-/* Appends in order; false: not later than what is there. commit 0: visible to all (replay). */
+static inline bool series_is_crowded(const struct head_series *s)
+{
+    return s->full_count + (s->open != OPEN_NONE) > FULL_CHUNKS_MAX;
+}
+/* Appends in order; false: not later than what is there, or the series is crowded. commit 0: visible to all (replay). */
 bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v, uint32_t commit);
 bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t, const struct int_histogram *ih,
                              const struct float_histogram *fh, uint32_t commit);
@@ -397,13 +403,13 @@ MUST_CHECK bool head_write_ooo_block(struct head *h, struct str parent, int64_t 
 /* Of a head whose log was closed at `place`. */
 struct snapshot_place;
 MUST_CHECK bool head_snapshot_write(struct head *h, const struct snapshot_place *place, struct err *err);
-/* Loads the newest snapshot if it is whole; series are told to the replay. *from: where the log goes on. */
 struct snapshot_place {
     uint32_t segment;
     uint64_t offset;
 };
 struct replay;
-void head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from);
+/* Loads the newest snapshot if it is whole; series are told to the replay. *from: where the log goes on. False: only a part was loaded. */
+MUST_CHECK bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from, struct err *err);
 /* What a loaded series means to the running replay (replay.c). */
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot);
 struct head_series *replay_series_of(struct replay *r, uint64_t ref); /* NULL: unknown */

@@ -104,7 +104,7 @@ static void found_visit(void *arg, const struct mapped_chunk *c)
     note_ref(r, c->series_ref);
     if (!chunk_encoding_known(c->encoding) || c->maxt < c->mint)
         return;
-    if (!c->out_of_order && (c->maxt < r->min_valid || c->maxt - c->mint > UINT32_MAX))
+    if (!c->out_of_order && (c->maxt < r->min_valid || (uint64_t)c->maxt - (uint64_t)c->mint > UINT32_MAX))
         return;
     struct found_chunks *f = map64_get(&r->found, c->series_ref);
     if (!f) {
@@ -186,7 +186,7 @@ static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct
             x->ooo_chunks = mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
             x->ooo_chunks[x->ooo_chunks_count++] = (struct ooo_chunk){ c->ref, c->mint, c->maxt, c->samples, c->encoding };
             seen_ooo(r, c->mint, c->maxt);
-        } else {
+        } else if (s->full_count < FULL_CHUNKS_MAX) {
             struct head_chunk k = { c->ref, c->mint, (uint32_t)(c->maxt - c->mint), c->samples, c->encoding };
             series_add_full(h, s, &k);
             seen(r, c->mint, c->maxt);
@@ -657,7 +657,7 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     h->opening = true;
     ok = ok && load_chunks(&r, err);
     if (ok && !r.removed_chunks) /* what was in them is in the log before the snapshot's place */
-        head_snapshot_load(h, &r, &loaded, &from);
+        ok = head_snapshot_load(h, &r, &loaded, &from, err);
     ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) && open_logs(&r, err);
     struct err why = { 0 };
     /* Markers name chunks that a crash took, and a chunk that is written from now on may get the same reference. */

@@ -4,6 +4,7 @@
  *     kind the open chunk is of, or whether there is one.
  * C2  No chunk reaches over a multiple of the block's length. Floats: 120 samples is the aim (the end is predicted after
  *     30), 240 the limit, 1005 bytes too. Histograms: 1024 bytes is the aim, 2048 the limit, 10 samples the least.
+ *     None is longer than CHUNK_SPAN_MAX_MS, and behind FULL_CHUNKS_MAX full ones there is room for one sample.
  * C3  A full chunk is written to chunks_head at once and leaves memory; the mapper keeps it if the disk does not take it.
  * C4  commit[] and before[] say how far a reader may see that was there before the newest commits. What is pushed out of
  *     them while it is still needed goes to the stripe's list.
@@ -152,17 +153,24 @@ bool series_reaches(const struct head_series *s, int64_t t)
     return (s->open != OPEN_NONE || s->full_count) && s->floats.t >= t;
 }
 
+/* C2, of a chunk that begins at t. */
+static int64_t latest_end(const struct head *h, int64_t t)
+{
+    const int64_t end = range_end(t, h->o.block_ms);
+    return end - t > CHUNK_SPAN_MAX_MS ? t + CHUNK_SPAN_MAX_MS : end;
+}
+
 static void begin_chunk(struct head *h, struct head_series *s, int64_t t)
 {
     s->chunk_mint = t;
-    s->next_at = range_end(t, h->o.block_ms);
+    s->next_at = latest_end(h, t);
 }
 
 /* Not inline: its frame would be paid for by every steady sample. */
 static __attribute__((noinline)) bool append_any_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v,
                                                        uint32_t commit)
 {
-    if (series_reaches(s, t))
+    if (series_reaches(s, t) || series_is_crowded(s))
         return false;
     if (s->open == OPEN_FLOAT) {
         if (s->floats.n == SAMPLES_PER_CHUNK / 4)
@@ -208,7 +216,7 @@ static bool histogram_is_full(struct head *h, struct head_series *s, int64_t t)
 {
     struct series_extra *x = s->extra;
     size_t bytes = histogram_chunk_bytes(&x->histogram);
-    int64_t range_at = x->predicted ? range_end(s->chunk_mint, h->o.block_ms) : s->next_at;
+    int64_t range_at = x->predicted ? latest_end(h, s->chunk_mint) : s->next_at;
     if (!x->predicted && bytes >= HISTOGRAM_CHUNK_BYTES / 4) {
         s->next_at = predict_end(s->chunk_mint, s->floats.t, s->next_at, (double)HISTOGRAM_CHUNK_BYTES / (double)bytes);
         x->predicted = true;
@@ -224,7 +232,7 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
     struct series_extra *x = series_extra(s);
     enum reset_flag flag = FLAG_UNKNOWN;
     bool begin = s->open == OPEN_NONE;
-    if (series_reaches(s, t))
+    if (series_reaches(s, t) || series_is_crowded(s))
         return false;
     if (s->open == OPEN_FLOAT || (s->open == OPEN_HISTOGRAM && x->histogram.is_float != (fh != NULL))) {
         series_cut(h, s);

@@ -244,7 +244,7 @@ static bool take_series(struct cursor *c, struct arena *a, struct loaded_series 
     } else {
         return false;
     }
-    return !c->bad && s->maxt >= s->mint && s->maxt - s->mint <= UINT32_MAX;
+    return !c->bad && s->maxt >= s->mint && (uint64_t)s->maxt - (uint64_t)s->mint <= UINT32_MAX;
 }
 
 /* The chunk decodes, and to what it says. */
@@ -401,28 +401,28 @@ static bool log_reaches(struct head *h, const struct snapshot_place *p)
     return ok;
 }
 
-void head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from)
+bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from, struct err *err)
 {
     struct path path = { 0 };
-    struct err err = { 0 };
+    struct err why = { 0 };
     struct loader l = { .h = h };
     *loaded = false;
     if (!h->o.snapshot_on_shutdown || !find_last(h, from, &path))
-        return;
+        return true;
     arena_init(&l.arena, ARENA_NO_LIMIT);
     struct str dir = buf_view(&path.text);
     if (!log_reaches(h, from)) {
         log_warn("Chunk snapshot is newer than the log: removed", LOG_STR("dir", dir));
         if (!h->o.read_only)
             head_snapshots_remove(h);
-    } else if (!load_all(&l, dir, &err)) {
-        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir), LOG_ERR(&err));
+    } else if (!load_all(&l, dir, &why)) {
+        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir), LOG_ERR(&why));
     } else {
         l.replay = r;
-        *loaded = load_all(&l, dir, &err);
-        ASSERT(*loaded);
+        *loaded = load_all(&l, dir, err) || err_wrap(err, "load chunk snapshot");
     }
     arena_deinit(&l.arena);
     record_deinit(&l.record);
     path_deinit(&path);
+    return *loaded || !l.replay;
 }
