@@ -120,9 +120,7 @@ bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int6
 {
     struct arena a;
     struct shared_tombstones *old = block_tombstones(b), *fresh = shared_new();
-    struct tombstones *clone = tombstones_clone(&old->t);
-    fresh->t = *clone;
-    mem_free(clone);
+    fresh->t = tombstones_clone(&old->t);
     *changed = false;
     arena_init(&a, ARENA_NO_LIMIT);
     bool ok = collect_deleted(b, ms, mint, maxt, &a, &fresh->t, changed, err);

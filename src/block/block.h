@@ -53,11 +53,6 @@ void block_querier_lend_labels(struct querier *q);
 
 /* ---- writing a block ---- */
 
-/* One chunk of a series, as bytes that stay until the call returns. */
-struct block_chunk {
-    int64_t mint, maxt;
-    struct chunk_bytes data;
-};
 struct block_writer {
     struct fs *fs;
     struct path final, tmp; /* <parent>/<ULID> and the same with .tmp-for-creation */
@@ -73,7 +68,7 @@ MUST_CHECK bool block_writer_open(struct block_writer *w, struct fs *fs, struct 
                                   const struct str *symbols, size_t symbols_count, struct err *err);
 /* Next series in label order, chunks in order of time; a series without chunks is not written. */
 MUST_CHECK bool block_writer_series(struct block_writer *w, const uint32_t *symbols, size_t labels_count,
-                                    const struct block_chunk *chunks, size_t chunks_count, struct err *err);
+                                    const struct encoded_chunk *chunks, size_t chunks_count, struct err *err);
 /* Completes the block and moves it into place; meta->stats is filled in. *written is false, and nothing stays on disk, if
  * no sample was written. */
 MUST_CHECK bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written, struct err *err);

@@ -39,8 +39,6 @@ struct merge {
     struct arena postings_arena, arena;
     struct chunk_list found, settled, rewritten;
     const struct compact_options *options;
-    struct block_chunk *chunks;
-    size_t chunks_capacity;
     int64_t mint, maxt; /* closed */
     struct block_writer writer;
 };
@@ -194,12 +192,7 @@ static bool write_series(struct merge *m, const struct source *labels, struct er
     if (!chunks_settle_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt, RAW_MERGE_LIMITS, &m->settled, err) ||
         (o->rewrite && !o->rewrite(o->arg, &m->settled, &m->rewritten, err)))
         return false;
-    MEM_RESERVE(m->chunks, m->chunks_capacity, chunks->n);
-    for (size_t i = 0; i < chunks->n; i++) {
-        const struct encoded_chunk *c = &chunks->v[i];
-        m->chunks[i] = (struct block_chunk){ c->mint, c->maxt, { c->encoding, c->bytes } };
-    }
-    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, m->chunks, chunks->n, err);
+    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, chunks->v, chunks->n, err);
 }
 
 /* The least series of all sources; its chunks of every source that has it. */
@@ -254,7 +247,6 @@ static void merge_deinit(struct merge *m)
     }
     mem_free(m->v);
     mem_free(m->texts);
-    mem_free(m->chunks);
     chunk_list_deinit(&m->found);
     chunk_list_deinit(&m->settled);
     chunk_list_deinit(&m->rewritten);

@@ -66,10 +66,7 @@ struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n)
 bool file_out_finish(struct file_out *o, struct err *err)
 {
     file_out_flush(o);
-    bool ok = o->err.code == ERR_NONE;
-    if (!ok)
-        *err = o->err;
-    ok = ok && o->fs->sync(o->fs, o->file, err);
+    bool ok = o->err.code == ERR_NONE ? o->fs->sync(o->fs, o->file, err) : err_copy(err, &o->err);
     file_out_abandon(o);
     return ok;
 }

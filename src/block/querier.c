@@ -199,8 +199,7 @@ struct values_walk {
     struct block_querier *q;
     const struct matchers *ms;  /* those on the name itself */
     struct str name;
-    struct postings *others;    /* what the other matchers accept; NULL: all */
-    const uint32_t *refs;
+    const uint32_t *refs;       /* what the other matchers accept; NULL: all */
     size_t refs_count, limit, capacity;
     struct strs *out;
     struct err err;

@@ -105,13 +105,13 @@ size_t tombstones_count(const struct tombstones *t)
     return n;
 }
 
-struct tombstones *tombstones_clone(const struct tombstones *t)
+struct tombstones tombstones_clone(const struct tombstones *t)
 {
-    struct tombstones *out = MEM_NEW(struct tombstones);
+    struct tombstones out = { 0 };
     const struct intervals *s;
     for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;) {
         for (size_t k = 0; k < s->n; k++)
-            tombstones_add(out, map64_key_at(&t->by_ref, i), s->v[k]);
+            tombstones_add(&out, map64_key_at(&t->by_ref, i), s->v[k]);
     }
     return out;
 }
@@ -181,11 +181,10 @@ bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t, struct
                                                                       : own.code == ERR_NOT_FOUND;
     if (!ok) {
         tombstones_deinit(t);
-        *err = own;
-        err_wrap(err, "%.*s", STR_ARG(p));
+        err_wrap(&own, "%.*s", STR_ARG(p));
     }
     buf_deinit(&bytes);
-    return ok;
+    return ok || err_copy(err, &own);
 }
 
 bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t, struct err *err)

@@ -33,7 +33,7 @@ void tombstones_deinit(struct tombstones *t);
 void tombstones_add(struct tombstones *t, uint64_t ref, struct interval i);
 const struct intervals *tombstones_get(const struct tombstones *t, uint64_t ref); /* NULL: none */
 size_t tombstones_count(const struct tombstones *t); /* intervals */
-struct tombstones *tombstones_clone(const struct tombstones *t);
+struct tombstones tombstones_clone(const struct tombstones *t);
 
 /* From the version byte on, without magic and checksum (chunk snapshots). */
 void tombstones_encode_body(const struct tombstones *t, struct buf *out);

@@ -42,18 +42,18 @@ static void grow(uint64_t *max, uint64_t v)
 }
 
 bool block_writer_series(struct block_writer *w, const uint32_t *symbols, size_t labels_count,
-                         const struct block_chunk *chunks, size_t n, struct err *err)
+                         const struct encoded_chunk *chunks, size_t n, struct err *err)
 {
     if (n == 0)
         return true;
     reserve(w, n);
     uint64_t index_bytes = file_out_size(&w->index.out);
     for (size_t i = 0; i < n; i++)
-        w->bytes[i] = chunks[i].data;
+        w->bytes[i] = (struct chunk_bytes){ chunks[i].encoding, chunks[i].bytes };
     if (!segments_write(&w->chunks, w->bytes, n, w->refs, err))
         return false;
     for (size_t i = 0; i < n; i++) {
-        const struct chunk_bytes *d = &chunks[i].data;
+        const struct chunk_bytes *d = &w->bytes[i];
         size_t samples = chunk_samples(d->encoding, d->bytes);
         grow(&w->stats.chunk_bytes_max, segments_chunk_bytes(d));
         w->index_chunks[i] = (struct index_chunk){ chunks[i].mint, chunks[i].maxt, w->refs[i] };
@@ -97,9 +97,8 @@ void block_writer_abandon(struct block_writer *w)
     struct err ignored;
     segments_writer_abandon(&w->chunks);
     index_writer_abandon(&w->index);
-    if (w->tmp.text.n && !fs_remove_tree(w->fs, tmp_dir(w), &ignored)) {
-        /* What is left has the suffix of unfinished blocks and goes at the next opening. */
-    }
+    if (w->tmp.text.n) /* what is left has the suffix of unfinished blocks and goes at the next opening */
+        (void)!fs_remove_tree(w->fs, tmp_dir(w), &ignored);
     path_deinit(&w->final);
     path_deinit(&w->tmp);
     mem_free(w->refs);

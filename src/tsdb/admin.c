@@ -27,15 +27,12 @@ static bool head_delete(struct head *h, const struct matchers *ms, int64_t mint,
     rwlock_take_read(&h->index_lock);
     bool ok = head_matching(h, ms, &a, &slots, &n, err);
     rwlock_give_read(&h->index_lock);
-    record_tombstones_begin(&record);
+    record_begin(&record, RECORD_TOMBSTONES);
     for (size_t i = 0; ok && i < n; i++) {
         struct head_series *s = head_at(h, slots[i]);
         struct lock *lock = &head_stripe(h, s)->lock;
-        int64_t last;
         lock_take(lock);
-        int64_t first = series_mint(s);
-        if (!series_last(s, &last))
-            last = s->full_count ? s->full[s->full_count - 1].mint + (int64_t)s->full[s->full_count - 1].span : INT64_MIN;
+        const int64_t first = series_mint(s), last = s->floats.t; /* C1 of series.c */
         struct interval gone = { mint > first ? mint : first, maxt < last ? maxt : last };
         if (first != INT64_MAX && gone.mint <= gone.maxt) {
             record_tombstone_item(&record, s->ref, gone);
@@ -156,7 +153,7 @@ static bool snapshot_head(struct tsdb *db, wall_ms now, struct str dir, struct e
     if (head_is_empty(h))
         return true;
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), time_load(&h->mint), time_load(&h->maxt) + 1);
-    bool ok = head_write_block(h, dir, meta.mint, meta.maxt, &meta, &written, err);
+    bool ok = head_write_block(h, dir, &meta, &written, err);
     block_meta_deinit(&meta);
     return ok;
 }

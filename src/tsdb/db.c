@@ -232,9 +232,7 @@ static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
     struct str rest, name;
     struct err own = { 0 };
     struct str dir = PATH("%.*s%s", STR_ARG(tsdb_dir(db)), sub);
-    bool ok = db->fs->list(db->fs, dir, &names, &own) || own.code == ERR_NOT_FOUND;
-    if (!ok)
-        *err = own;
+    bool ok = db->fs->list(db->fs, dir, &names, &own) || own.code == ERR_NOT_FOUND || err_copy(err, &own);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (!is_leftover(name))
             continue;
@@ -302,8 +300,6 @@ static void normalise(struct tsdb_options *o)
         o->block_max_ms = o->block_ms;
     if (o->stalled_max_bytes == 0)
         o->stalled_max_bytes = STALLED_BYTES;
-    if (o->out_of_order_chunk == 0)
-        o->out_of_order_chunk = OOO_CHUNK_SAMPLES;
 }
 
 static const double compaction_bounds[] = { 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192 };

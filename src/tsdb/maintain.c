@@ -69,7 +69,7 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     counter_add(&db->stats.compactions_triggered, 1);
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
     struct stopwatch w = stopwatch_start();
-    bool ok = head_write_block(h, tsdb_dir(db), mint, maxt, &meta, &written, &err) && (!written || tsdb_reload(db, &err));
+    bool ok = head_write_block(h, tsdb_dir(db), &meta, &written, &err) && (!written || tsdb_reload(db, &err));
     if (ok) {
         counter_add(&db->stats.compactions, written);
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
@@ -137,7 +137,7 @@ static uint32_t *map_all_ooo(struct head *h, uint32_t n, bool *any)
 /* The first counts[slot] chunks of each series are in blocks now. */
 static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
 {
-    int64_t mint = INT64_MAX, maxt = INT64_MIN;
+    struct wal_bounds left = WAL_BOUNDS_NONE;
     for (uint32_t slot = 0, slots = head_slots(h); slot < slots; slot++) {
         struct head_series *s = head_at(h, slot);
         if (series_ref_load(s) == 0)
@@ -150,18 +150,14 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
                     (x->ooo_chunks_count - counts[slot]) * sizeof *x->ooo_chunks);
             x->ooo_chunks_count -= counts[slot];
         }
-        for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
-            mint = x->ooo_chunks[i].mint < mint ? x->ooo_chunks[i].mint : mint;
-            maxt = x->ooo_chunks[i].maxt > maxt ? x->ooo_chunks[i].maxt : maxt;
-        }
-        if (x && x->ooo.n) {
-            mint = x->ooo.v[0].t < mint ? x->ooo.v[0].t : mint;
-            maxt = x->ooo.v[x->ooo.n - 1].t > maxt ? x->ooo.v[x->ooo.n - 1].t : maxt;
-        }
+        for (size_t i = 0; x && i < x->ooo_chunks_count; i++)
+            wal_bounds_join(&left, (struct wal_bounds){ x->ooo_chunks[i].mint, x->ooo_chunks[i].maxt });
+        if (x && x->ooo.n)
+            wal_bounds_join(&left, (struct wal_bounds){ x->ooo.v[0].t, x->ooo.v[x->ooo.n - 1].t });
         lock_give(lock);
     }
-    atomic_store(&h->ooo_mint, mint);
-    atomic_store(&h->ooo_maxt, maxt);
+    atomic_store(&h->ooo_mint, left.mint);
+    atomic_store(&h->ooo_maxt, left.maxt);
 }
 
 static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t maxt, struct err *err)
@@ -172,7 +168,7 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t
         struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + h->o.block_ms);
         bool written = false;
         meta.from_out_of_order = true;
-        ok = head_write_ooo_block(h, tsdb_dir(db), t, t + h->o.block_ms, &meta, &written, err);
+        ok = head_write_block(h, tsdb_dir(db), &meta, &written, err);
         counter_add(&db->stats.compactions, ok && written);
         block_meta_deinit(&meta);
     }

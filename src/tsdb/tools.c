@@ -108,7 +108,6 @@ struct analysis {
     struct index_series series;
     struct arena *arena;
     struct tsdb_analysis *out;
-    struct err err;
 };
 
 static void size_push(struct tsdb_sizes *s, size_t v)
@@ -279,7 +278,6 @@ struct tsdb_builder {
     struct fs *fs;
     struct path dir, tmp;
     struct ulid ulid;
-    struct tsdb_options o;
     struct head head;
 };
 
@@ -293,8 +291,8 @@ struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t blo
     /* Full chunks wait on disk; the name is that of an unfinished block, so that leftovers are cleared away. */
     struct ulid tmp = ulid_new(now, rng);
     path_set(&b->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(dir), tmp.text);
-    b->o = (struct tsdb_options){ .fs = fs, .block_ms = block_ms, .stalled_max_bytes = UINT64_MAX / 2 };
-    head_init(&b->head, &b->o, dir);
+    const struct tsdb_options o = { .fs = fs, .block_ms = block_ms, .stalled_max_bytes = UINT64_MAX / 2 };
+    head_init(&b->head, &o, dir);
     if (fs_mkdir_all(fs, dir, err) && mapper_open(&b->head.mapper, fs, buf_view(&b->tmp.text), false, err))
         return b;
     b->head.mapper.fs = NULL;
@@ -325,7 +323,7 @@ bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_bl
     *info = (struct tsdb_block_info){ .ulid = STR_EMPTY };
     if (!head_is_empty(&b->head)) {
         meta = block_meta_first(b->ulid, time_load(&b->head.mint), time_load(&b->head.maxt) + 1);
-        ok = head_write_block(&b->head, buf_view(&b->dir.text), meta.mint, meta.maxt, &meta, &written, err);
+        ok = head_write_block(&b->head, buf_view(&b->dir.text), &meta, &written, err);
     }
     if (ok && written) {
         struct block *block = block_open(b->fs, PATH("%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);

@@ -118,11 +118,10 @@ static void note_series_of_head(struct survey *s)
     arena_init(&a, ARENA_NO_LIMIT);
     for (uint32_t slot = 0, n = head_slots(h); slot < n; slot++) {
         const struct head_series *series = head_at(h, slot);
-        struct labels labels;
         arena_reset(&a);
         rwlock_take_read(&h->index_lock);
-        if (series->ref && series_labels(h, series, &a, &labels))
-            note_series(s, series->ref, labels);
+        if (series->ref)
+            note_series(s, series->ref, series_labels(h, series, &a));
         rwlock_give_read(&h->index_lock);
     }
     arena_deinit(&a);

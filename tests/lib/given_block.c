@@ -16,11 +16,7 @@ static bool write_series(struct block_writer *w, const struct given_block *g, si
     for (int64_t t = g->mint + g->offset_ms; t < g->maxt; t += g->step_ms)
         raw_samples_push(&samples, &(struct raw_sample){ .t = t, .v = f64_bits((*value)++) });
     bool ok = raw_encode(&samples, RAW_MERGE_LIMITS, chunk_list_add, &chunks, err);
-    struct block_chunk *v = mem_alloc_array(chunks.n, sizeof *v);
-    for (size_t i = 0; i < chunks.n; i++)
-        v[i] = (struct block_chunk){ chunks.v[i].mint, chunks.v[i].maxt, { chunks.v[i].encoding, chunks.v[i].bytes } };
-    ok = ok && block_writer_series(w, names, 2, v, chunks.n, err);
-    mem_free(v);
+    ok = ok && block_writer_series(w, names, 2, chunks.v, chunks.n, err);
     raw_samples_deinit(&samples);
     chunk_list_deinit(&chunks);
     arena_deinit(&a);

@@ -31,7 +31,7 @@ struct histogram_chunk {
     bool last_stale;
     enum reset_flag flag;
     uint16_t n;
-    int64_t mint, t, t_delta;
+    int64_t t, t_delta;
     int32_t schema;
     double zero_threshold;
     struct histogram_span *spans; /* positive, then negative; owned */

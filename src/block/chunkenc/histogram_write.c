@@ -421,7 +421,6 @@ static void put_sample(struct histogram_chunk *c, const struct histogram_sample 
 {
     ASSERT(c->n < 65535);
     if (c->n == 0) {
-        c->mint = s->t;
         put_first(c, s, v);
     } else {
         ASSERT(s->t > c->t);

@@ -107,9 +107,7 @@ void index_writer_symbols(struct index_writer *w, const struct str *symbols, siz
 static bool is_well(const struct index_writer *w, struct err *err)
 {
     const struct err *first = w->out.err.code != ERR_NONE ? &w->out.err : &w->spill.err;
-    if (first->code != ERR_NONE)
-        *err = *first;
-    return first->code == ERR_NONE;
+    return first->code == ERR_NONE || err_copy(err, first);
 }
 
 static void remember(struct index_writer *w, const uint32_t *symbols, size_t labels_count, uint32_t ref)

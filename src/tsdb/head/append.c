@@ -90,7 +90,6 @@ struct head_appender {
     struct buf wbl;      /* samples of the batch that went out of order */
     uint64_t wbl_ref0;
     int64_t wbl_t0;
-    size_t refused;
 };
 
 static struct head_appender *appender_of(struct appender *a)
@@ -485,18 +484,17 @@ static enum append_status head_histogram(struct appender *base, series_ref *ref,
 
 /* ---- exemplars and metadata ---- */
 
-static bool copy_series_labels(struct head_appender *a, const struct head_series *s, struct labels *out)
+static struct labels copy_series_labels(struct head_appender *a, const struct head_series *s)
 {
     rwlock_take_read(&a->h->index_lock);
-    bool ok = series_labels(a->h, s, &a->memory, out);
+    const struct labels labels = series_labels(a->h, s, &a->memory);
     rwlock_give_read(&a->h->index_lock);
-    return ok;
+    return labels;
 }
 
 static enum append_status head_exemplar(struct appender *base, series_ref ref, const struct exemplar *e)
 {
     struct head_appender *a = appender_of(base);
-    struct labels labels;
     uint32_t slot;
     size_t runes = 0;
     if (exemplar_ring_max(a->h->exemplars) == 0)
@@ -508,9 +506,7 @@ static enum append_status head_exemplar(struct appender *base, series_ref ref, c
         runes += utf8_count(e->labels.v[i].name) + utf8_count(e->labels.v[i].value);
     if (runes > EXEMPLAR_RUNES)
         return refuse(a, APPEND_EXEMPLAR_TOO_LONG);
-    if (!copy_series_labels(a, s, &labels))
-        return refuse(a, APPEND_REFUSED);
-    enum append_status status = exemplar_ring_check(a->h->exemplars, labels, e, a->window);
+    enum append_status status = exemplar_ring_check(a->h->exemplars, copy_series_labels(a, s), e, a->window);
     if (status == APPEND_EXEMPLAR_DUPLICATE)
         return APPEND_OK;
     if (status != APPEND_OK)
@@ -565,7 +561,7 @@ static void pack_series(struct head_appender *a)
         return;
     rwlock_take_read(&h->index_lock);
     buf_reset(&a->scratch);
-    record_series_begin(&a->scratch);
+    record_begin(&a->scratch, RECORD_SERIES);
     for (size_t i = 0; i < a->new_count; i++) {
         const struct head_series *s = head_at(h, a->new_series[i]);
         buf_be64(&a->scratch, s->ref);
@@ -577,7 +573,7 @@ static void pack_series(struct head_appender *a)
         if (a->scratch.n > RECORD_BYTES) {
             pack(a, buf_view(&a->scratch));
             buf_reset(&a->scratch);
-            record_series_begin(&a->scratch);
+            record_begin(&a->scratch, RECORD_SERIES);
         }
     }
     rwlock_give_read(&h->index_lock);
@@ -590,7 +586,7 @@ static void pack_metadata(struct head_appender *a)
     if (a->metadata_count == 0)
         return;
     buf_reset(&a->scratch);
-    record_metadata_begin(&a->scratch);
+    record_begin(&a->scratch, RECORD_METADATA);
     for (size_t i = 0; i < a->metadata_count; i++)
         record_metadata_item(&a->scratch, a->metadata[i].series->ref, &a->metadata[i].m);
     pack(a, buf_view(&a->scratch));
@@ -651,7 +647,7 @@ static void mark_logged(struct head_appender *a, uint16_t as)
 
 struct applied {
     uint64_t floats, histograms, ooo;
-    int64_t mint, maxt, ooo_mint, ooo_maxt;
+    struct wal_bounds times, ooo_times;
 };
 
 static void wbl_sample(struct head_appender *a, const struct head_series *s, const struct raw_sample *r)
@@ -679,7 +675,7 @@ static void wbl_markers(struct head_appender *a, const struct head_series *s, st
         pack(a, buf_view(&a->wbl));
     buf_reset(&a->wbl);
     buf_reset(&a->scratch);
-    record_markers_begin(&a->scratch);
+    record_begin(&a->scratch, RECORD_MMAP_MARKERS);
     for (size_t i = 0; i < refs->n; i += 8)
         record_marker_item(&a->scratch, s->ref, get_be64(refs->p + i));
     pack(a, buf_view(&a->scratch));
@@ -688,7 +684,6 @@ static void wbl_markers(struct head_appender *a, const struct head_series *s, st
 static void apply_ooo(struct head_appender *a, const struct pending *p, struct applied *done)
 {
     struct buf markers = { 0 };
-    bool cut;
     struct raw_sample r = { .t = p->t };
     if (p->kind == PENDING_FLOAT)
         r.v = p->u.v;
@@ -696,14 +691,13 @@ static void apply_ooo(struct head_appender *a, const struct pending *p, struct a
         r.h = p->u.h;
     else
         r.fh = p->u.fh;
-    bool added = series_append_ooo(a->h, p->series, &r, &cut, &markers);
-    if (cut)
+    bool added = series_append_ooo(a->h, p->series, &r, &markers);
+    if (markers.n)
         wbl_markers(a, p->series, &markers);
     if (added) {
         wbl_sample(a, p->series, &r);
         done->ooo++;
-        done->ooo_mint = p->t < done->ooo_mint ? p->t : done->ooo_mint;
-        done->ooo_maxt = p->t > done->ooo_maxt ? p->t : done->ooo_maxt;
+        wal_bounds_add(&done->ooo_times, p->t);
     }
     buf_deinit(&markers);
 }
@@ -716,13 +710,7 @@ static bool append_in_order(struct head_appender *a, const struct pending *p, ui
         return series_append_histogram(h, s, p->slot, p->t, p->u.h, NULL, commit);
     if (p->kind == PENDING_HFLOAT)
         return series_append_histogram(h, s, p->slot, p->t, NULL, p->u.fh, commit);
-    if (LIKELY(p->u.v != STALE_NAN_BITS || s->open != OPEN_HISTOGRAM))
-        return series_append_float(h, s, p->slot, p->t, p->u.v, commit);
-    /* The series' last value is a histogram: its end is marked by one of the same kind. */
-    struct int_histogram ih = { .sum = f64_from_bits(STALE_NAN_BITS) };
-    struct float_histogram fh = { .sum = f64_from_bits(STALE_NAN_BITS) };
-    bool is_float = s->extra->histogram.is_float;
-    return series_append_histogram(h, s, p->slot, p->t, is_float ? NULL : &ih, is_float ? &fh : NULL, commit);
+    return series_append_float(h, s, p->slot, p->t, p->u.v, commit);
 }
 
 static __attribute__((noinline)) void apply(struct head_appender *a, const struct pending *p, uint32_t commit, struct applied *done)
@@ -742,8 +730,7 @@ static __attribute__((noinline)) void apply(struct head_appender *a, const struc
     } else if (append_in_order(a, p, commit)) {
         done->floats += p->kind == PENDING_FLOAT;
         done->histograms += p->kind != PENDING_FLOAT;
-        done->mint = p->t < done->mint ? p->t : done->mint;
-        done->maxt = p->t > done->maxt ? p->t : done->maxt;
+        wal_bounds_add(&done->times, p->t);
     } else if (series_is_crowded(p->series)) {
         refuse(a, APPEND_REFUSED);
     }
@@ -752,24 +739,24 @@ static __attribute__((noinline)) void apply(struct head_appender *a, const struc
 static struct applied apply_batch(struct head_appender *a)
 {
     struct head *h = a->h;
-    struct applied done = { .mint = INT64_MAX, .maxt = INT64_MIN, .ooo_mint = INT64_MAX, .ooo_maxt = INT64_MIN };
+    struct applied done = { .times = WAL_BOUNDS_NONE, .ooo_times = WAL_BOUNDS_NONE };
     struct stripe *held = NULL;
     uint32_t commit = isolation_commit_begin(&h->isolation);
     for (const struct pending *p = a->v, *end = p + a->n; p < end; p++) {
         if (end - p > SERIES_AHEAD)
             series_prefetch(p[SERIES_AHEAD].series);
         stripe_change(&held, head_stripe(h, p->series));
-        /* done.maxt: so an earlier sample has shown that this time is in bounds */
-        if (LIKELY(p->kind == PENDING_FLOAT && p->t == done.maxt && series_append_steady(h, p->series, p->slot, p->t, p->u.v, commit)))
+        /* done.times.maxt: so an earlier sample has shown that this time is in bounds */
+        if (LIKELY(p->kind == PENDING_FLOAT && p->t == done.times.maxt && series_append_steady(h, p->series, p->slot, p->t, p->u.v, commit)))
             done.floats++;
         else
             apply(a, p, commit, &done);
     }
     stripe_change(&held, NULL);
     if (done.floats + done.histograms) /* H3: each old sample of an agent would have its head and log cut once more */
-        head_observe_times(h, h->o.log_only ? time_load(&h->mint) : done.mint, done.maxt);
+        head_observe_times(h, h->o.log_only ? time_load(&h->mint) : done.times.mint, done.times.maxt);
     if (done.ooo)
-        head_observe_ooo_times(h, done.ooo_mint, done.ooo_maxt);
+        head_observe_ooo_times(h, done.ooo_times.mint, done.ooo_times.maxt);
     isolation_commit_end(&h->isolation, commit);
     counter_add_shared(&h->stats.appended_floats, done.floats);
     counter_add_shared(&h->stats.appended_histograms, done.histograms);
@@ -779,7 +766,6 @@ static struct applied apply_batch(struct head_appender *a)
 
 static void apply_rest(struct head_appender *a)
 {
-    struct labels labels;
     for (size_t i = 0; i < a->metadata_count; i++) {
         struct lock *lock = &head_stripe(a->h, a->metadata[i].series)->lock;
         lock_take(lock);
@@ -788,8 +774,7 @@ static void apply_rest(struct head_appender *a)
     }
     for (size_t i = 0; i < a->exemplars_count; i++) {
         const struct pending_exemplar *p = &a->exemplars[i];
-        if (copy_series_labels(a, p->series, &labels) &&
-            exemplar_ring_add(a->h->exemplars, labels, &p->e, a->window))
+        if (exemplar_ring_add(a->h->exemplars, copy_series_labels(a, p->series), &p->e, a->window))
             counter_add_shared(&a->h->stats.exemplars_appended, 1);
     }
 }
@@ -844,8 +829,6 @@ static void appender_end(struct head_appender *a)
     arena_reset(&a->memory);
     if (a->packed_bytes.capacity > KEEP_BYTES)
         buf_deinit(&a->packed_bytes);
-    if (a->parts[PART_FLOATS].bytes.capacity > 2 * KEEP_BYTES)
-        buf_deinit(&a->parts[PART_FLOATS].bytes);
     if (a->capacity * sizeof *a->v > KEEP_BYTES) {
         mem_free(a->v);
         mem_free(a->floats);
@@ -866,7 +849,7 @@ static bool head_commit(struct appender *base, struct err *err)
     rwlock_take_read(&a->h->committing);
     bool ok = log_batch(a, err);
     mark_logged(a, ok ? 0 : UNLOGGED_NOBODY);
-    struct applied done = { .maxt = INT64_MIN };
+    struct applied done = { .times = WAL_BOUNDS_NONE };
     const uint64_t exemplars = a->exemplars_count;
     if (ok) {
         packed_reset(a);
@@ -887,7 +870,7 @@ static bool head_commit(struct appender *base, struct err *err)
     rwlock_give_read(&h->committing);
     appender_end(a);
     if (ok && h->committed)
-        h->committed(h->committed_arg, &(struct tsdb_commit){ done.floats + done.ooo, done.histograms, exemplars, done.maxt });
+        h->committed(h->committed_arg, &(struct tsdb_commit){ done.floats + done.ooo, done.histograms, exemplars, done.times.maxt });
     return ok;
 }
 
@@ -896,8 +879,6 @@ static void head_rollback(struct appender *base)
     struct head_appender *a = appender_of(base);
     struct err ignored;
     packed_reset(a);
-    for (size_t i = 0; i < PARTS; i++)
-        buf_reset(&a->parts[i].bytes);
     a->exemplars_count = a->metadata_count = 0;
     bool ok = log_batch(a, &ignored); /* the series stay and are logged */
     mark_logged(a, ok ? 0 : UNLOGGED_NOBODY);
@@ -920,14 +901,10 @@ bool head_appender(struct head *h, const struct append_options *o, struct append
     struct head_appender *a = h->spare;
     if (a)
         h->spare = a->next_spare;
-    else if (h->appenders_made == UNLOGGED_NOBODY - 1)
-        a = NULL;
-    else
-        h->appenders_made++;
-    uint16_t number = h->appenders_made;
+    const uint16_t number = !a && h->appenders_made < UNLOGGED_NOBODY - 2 ? ++h->appenders_made : 0;
     lock_give(&h->pools_lock);
     if (!a) {
-        if (number == UNLOGGED_NOBODY - 1)
+        if (number == 0)
             return err_set(err, ERR_LIMIT, "too many appenders are open");
         a = MEM_NEW(struct head_appender);
         a->h = h;

@@ -11,8 +11,6 @@
 #include "base/map.h"
 #include "base/mem.h"
 
-#include <stdlib.h>
-
 #define NONE SIZE_MAX
 
 struct ring_series {
@@ -54,18 +52,13 @@ static void clear(struct exemplar_ring *r)
     for (size_t i = 0; (s = map_next(&r->by_labels, &i)) != NULL;)
         series_free(s);
     map_deinit(&r->by_labels);
-    for (size_t i = 0; i < r->max; i++) {
-        if (r->v[i].series)
-            labels_free(r->v[i].e.labels);
-    }
+    for (size_t i = 0; i < r->count; i++)
+        labels_free(r->v[i].e.labels);
     mem_free(r->v);
-    r->v = NULL;
 }
 
 void exemplar_ring_free(struct exemplar_ring *r)
 {
-    if (!r)
-        return;
     clear(r);
     lock_deinit(&r->lock);
     mem_free(r);
@@ -108,8 +101,6 @@ static struct ring_series *find(struct exemplar_ring *r, struct labels series)
 
 static enum append_status judge(struct exemplar_ring *r, struct labels series, const struct exemplar *e, int64_t window_ms)
 {
-    if (r->max == 0)
-        return APPEND_OK;
     const struct ring_series *s = find(r, series);
     if (!s)
         return APPEND_OK;
@@ -204,25 +195,23 @@ bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const stru
     return added;
 }
 
+/* The ith in order of arrival. */
+static const struct ring_entry *entry_at(const struct exemplar_ring *r, size_t i)
+{
+    return &r->v[(r->at + r->max - r->count + i) % r->max];
+}
+
 void exemplar_ring_resize(struct exemplar_ring *r, size_t max)
 {
     lock_take(&r->lock);
     if (max != r->max) {
-        struct exemplar_ring old = { .v = r->v, .max = r->max, .by_labels = r->by_labels };
-        size_t skip = r->count > max ? r->count - max : 0, first = r->count == r->max ? r->at : 0;
+        struct exemplar_ring old = { .v = r->v, .max = r->max, .at = r->at, .count = r->count, .by_labels = r->by_labels };
         r->v = mem_alloc_array(max, sizeof *r->v);
         r->max = max;
         r->at = r->count = 0;
         r->by_labels = (struct map){ 0 };
-        for (size_t i = 0; i < old.max && max; i++) {
-            const struct ring_entry *e = &old.v[(first + i) % old.max];
-            if (!e->series)
-                continue;
-            if (skip)
-                skip--;
-            else
-                (void)add(r, e->series->labels, &e->e);
-        }
+        for (size_t i = old.count > max ? old.count - max : 0; i < old.count; i++)
+            (void)add(r, entry_at(&old, i)->series->labels, &entry_at(&old, i)->e);
         clear(&old);
     }
     lock_give(&r->lock);
@@ -231,12 +220,8 @@ void exemplar_ring_resize(struct exemplar_ring *r, size_t max)
 void exemplar_ring_walk(struct exemplar_ring *r, exemplar_visit *visit, void *arg)
 {
     lock_take(&r->lock);
-    size_t first = r->count == r->max ? r->at : 0;
-    for (size_t i = 0; i < r->max; i++) {
-        const struct ring_entry *e = &r->v[(first + i) % r->max];
-        if (e->series)
-            visit(arg, e->series->labels, &e->e);
-    }
+    for (size_t i = 0; i < r->count; i++)
+        visit(arg, entry_at(r, i)->series->labels, &entry_at(r, i)->e);
     lock_give(&r->lock);
 }
 
@@ -280,12 +265,11 @@ static bool select_series(struct exemplar_ring *r, const struct ring_series *s, 
 bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count, int64_t mint,
                           int64_t maxt, struct arena *a, struct exemplar_series **out, size_t *n)
 {
-    bool ok = true;
     const struct ring_series *s;
     *n = 0;
     lock_take(&r->lock);
     *out = arena_try_alloc_array(a, r->by_labels.count + 1, sizeof **out);
-    ok = *out != NULL;
+    bool ok = *out != NULL;
     for (size_t i = 0; ok && (s = map_next(&r->by_labels, &i)) != NULL;) {
         if (!wanted(sets, sets_count, s->labels))
             continue;
@@ -295,7 +279,7 @@ bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, 
             (*out)[(*n)++] = one;
     }
     lock_give(&r->lock);
-    if (ok && *n)
-        qsort(*out, *n, sizeof **out, by_labels);
+    if (ok)
+        mem_sort(*out, *n, sizeof **out, by_labels);
     return ok;
 }

@@ -30,7 +30,7 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     lock_init(&h->pools_lock);
     rwlock_init(&h->committing);
     pool_init(&h->pool);
-    memindex_init(&h->index, &h->pool);
+    memindex_init(&h->index);
     selections_init(&h->selections);
     recents_init(&h->recents);
     for (size_t i = 0; i < STRIPES; i++)
@@ -44,8 +44,7 @@ void series_extra_free(struct series_extra *x)
         return;
     histogram_chunk_deinit(&x->histogram);
     raw_samples_deinit(&x->ooo);
-    if (x->ooo_memory_ready)
-        arena_deinit(&x->ooo_memory);
+    arena_deinit(&x->ooo_memory);
     mem_free(x->ooo_chunks);
     intervals_deinit(&x->gone);
     mem_free(x->metadata);
@@ -169,8 +168,10 @@ int64_t head_lowest(struct head *h)
 
 struct series_extra *series_extra(struct head_series *s)
 {
-    if (!s->extra)
+    if (!s->extra) {
         s->extra = MEM_NEW(struct series_extra);
+        arena_init(&s->extra->ooo_memory, ARENA_NO_LIMIT);
+    }
     return s->extra;
 }
 
@@ -269,10 +270,7 @@ struct labels series_labels_in(const struct head *h, const struct head_series *s
     return (struct labels){ v, s->labels_count };
 }
 
-bool series_labels(const struct head *h, const struct head_series *s, struct arena *a, struct labels *out)
+struct labels series_labels(const struct head *h, const struct head_series *s, struct arena *a)
 {
-    struct label *v = arena_try_alloc(a, s->labels_count * sizeof *v);
-    if (v)
-        *out = series_labels_in(h, s, v);
-    return v != NULL;
+    return series_labels_in(h, s, arena_alloc_array(a, s->labels_count, sizeof(struct label)));
 }

@@ -50,14 +50,10 @@ struct head_chunk {
     uint64_t ref;
     int64_t mint;
     uint32_t span; /* maxt - mint */
-    uint16_t samples;
-    uint8_t encoding;
 };
 struct ooo_chunk {
     uint64_t ref;
     int64_t mint, maxt;
-    uint16_t samples;
-    uint8_t encoding;
 };
 
 enum series_state { SERIES_LIVE, SERIES_DOOMED, SERIES_DEAD };
@@ -69,7 +65,6 @@ struct series_extra {
     bool predicted;                   /* its end was computed from its size */
     struct raw_samples ooo;           /* the open out-of-order chunk, sorted by time */
     struct arena ooo_memory;          /* histograms in it */
-    bool ooo_memory_ready;
     struct ooo_chunk *ooo_chunks;
     size_t ooo_chunks_count;
     struct intervals gone;            /* tombstones */
@@ -241,7 +236,7 @@ struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t r
                                     uint32_t *slot);
 struct series_extra *series_extra(struct head_series *s);
 /* Labels as texts of the symbol table. The index lock is held; the texts live while a reader is registered. */
-bool series_labels(const struct head *h, const struct head_series *s, struct arena *a, struct labels *out);
+struct labels series_labels(const struct head *h, const struct head_series *s, struct arena *a); /* which has no limit */
 struct labels series_labels_in(const struct head *h, const struct head_series *s, struct label *v); /* which has room */
 bool head_is_empty(struct head *h);
 bool head_is_compactable(struct head *h);
@@ -259,7 +254,8 @@ static inline bool series_is_crowded(const struct head_series *s)
 {
     return s->full_count + (s->open != OPEN_NONE) > FULL_CHUNKS_MAX;
 }
-/* Appends in order; false: not later than what is there, or the series is crowded. commit 0: visible to all (replay). */
+/* Appends in order; false: not later than what is there, or the series is crowded. commit 0: visible to all (replay). A stale
+ * float that follows a histogram becomes one of that kind. */
 bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v, uint32_t commit);
 bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t, const struct int_histogram *ih,
                              const struct float_histogram *fh, uint32_t commit);
@@ -293,14 +289,16 @@ size_t series_open_bytes(const struct head_series *s);
 void series_copy_open(const struct head_series *s, void *out);
 /* Moves the open chunk to chunks_head. */
 void series_cut(struct head *h, struct head_series *s);
-void series_add_full(struct head *h, struct head_series *s, const struct head_chunk *c);
+void series_add_mapped(struct head *h, struct head_series *s, const struct mapped_chunk *c); /* behind those of its kind */
 void series_drop_chunks(struct head *h, struct head_series *s);
 void series_extra_free(struct series_extra *x); /* NULL is fine */
 bool series_reaches(const struct head_series *s, int64_t t); /* in-order data is there at or after t */
 int64_t series_mint(const struct head_series *s); /* of in-order data; INT64_MAX: none */
-/* Out of order: false if that time is there already. *cut tells that the open out-of-order chunk was full and went to
- * chunks_head first; the references of its chunks are appended to markers. */
-bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample, bool *cut, struct buf *markers);
+bool series_overlaps(const struct head_series *s, int64_t mint, int64_t maxt);      /* a chunk of in-order data does */
+bool series_ooo_overlaps(const struct head_series *s, int64_t mint, int64_t maxt);  /* an out-of-order one in chunks_head does */
+/* Out of order: false if that time is there already. If the open out-of-order chunk was full it goes to chunks_head first, and
+ * the references of its chunks are appended to markers. */
+bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample, struct buf *markers);
 void series_map_ooo(struct head *h, struct head_series *s, struct buf *markers); /* be64 references */
 
 void series_set_metadata(struct head_series *s, const struct series_metadata *m); /* copied */
@@ -317,12 +315,11 @@ struct series_view {
     size_t ooo_count;
     struct raw_sample *ooo_open;
     size_t ooo_open_count;
-    struct interval *gone;
-    size_t gone_count;
+    struct intervals gone;
 };
-/* Takes the stripe itself. False: the arena is full. reader NULL: all is visible. */
-bool series_look(struct head *h, struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t mint,
-                 int64_t maxt, struct arena *a, struct series_view *out);
+/* Takes the stripe itself. The arena has no limit. reader NULL: all is visible. */
+struct series_view series_look(struct head *h, struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t mint,
+                               int64_t maxt, struct arena *a);
 
 /* Nothing of the series is too new for the reader. The stripe is held. */
 bool series_all_visible(struct head *h, const struct head_series *s, uint32_t slot, const struct isolation_user *reader);
@@ -357,6 +354,8 @@ size_t exemplar_ring_count(struct exemplar_ring *r);
 
 /* ---- querier.c ---- */
 struct querier *head_querier(struct head *h, struct arena *a, int64_t mint, int64_t maxt);
+/* Shows what the intervals (NULL: none) leave of a chunk. */
+bool head_show_chunk(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit, void *arg, struct err *err);
 /* Slots of all live series in label order; heap array. Takes the index lock. */
 uint32_t *head_sorted_slots(struct head *h, size_t *n);
 /* Slots that the matchers accept, in order of creation; in the arena. Index lock held by the caller. */
@@ -392,12 +391,9 @@ MUST_CHECK bool head_truncate_log(struct head *h, const struct log_cut *cut, int
 bool head_watch_files(struct head *h, enum wal_look how, struct log_cut *cut);
 
 /* ---- to_block.c ---- */
-/* Writes [mint, maxt) of the in-order data as a block under `parent`. *written false: there was nothing. */
-MUST_CHECK bool head_write_block(struct head *h, struct str parent, int64_t mint, int64_t maxt, struct block_meta *meta,
-                                 bool *written, struct err *err);
-/* The same of the out-of-order data that is in chunks_head. */
-MUST_CHECK bool head_write_ooo_block(struct head *h, struct str parent, int64_t mint, int64_t maxt, struct block_meta *meta,
-                                     bool *written, struct err *err);
+/* Writes the meta's range as a block under `parent`: of the in-order data or, if the meta says so, of the out-of-order data that is
+ * in chunks_head. *written false: there was nothing. */
+MUST_CHECK bool head_write_block(struct head *h, struct str parent, struct block_meta *meta, bool *written, struct err *err);
 
 /* ---- snapshot.c ---- */
 /* Of a head whose log was closed at `place`. */
@@ -414,7 +410,5 @@ MUST_CHECK bool head_snapshot_load(struct head *h, struct replay *r, bool *loade
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot);
 struct head_series *replay_series_of(struct replay *r, uint64_t ref); /* NULL: unknown */
 void head_snapshots_remove(struct head *h);
-
-/* ---- deletion ---- */
 
 #endif

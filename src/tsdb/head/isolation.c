@@ -157,24 +157,25 @@ bool isolation_appenders_gone(struct isolation *iso, uint64_t epoch)
     return gone(iso, &iso->appenders, epoch);
 }
 
-bool isolation_no_reader_below(struct isolation *iso, uint64_t epoch, int64_t mint)
+/* Nobody of the list who came in `epoch` or before is at a time below mint. */
+static bool none_below(struct isolation *iso, struct isolation_user *const *list, uint64_t epoch, int64_t mint)
 {
     bool none = true;
     lock_take(&iso->lock);
-    for (const struct isolation_user *u = iso->readers; u && none; u = u->next)
+    for (const struct isolation_user *u = *list; u && none; u = u->next)
         none = u->epoch > epoch || u->mint >= mint;
     lock_give(&iso->lock);
     return none;
 }
 
+bool isolation_no_reader_below(struct isolation *iso, uint64_t epoch, int64_t mint)
+{
+    return none_below(iso, &iso->readers, epoch, mint);
+}
+
 bool isolation_no_appender_below(struct isolation *iso, int64_t mint)
 {
-    bool none = true;
-    lock_take(&iso->lock);
-    for (const struct isolation_user *u = iso->appenders; u && none; u = u->next)
-        none = u->mint >= mint;
-    lock_give(&iso->lock);
-    return none;
+    return none_below(iso, &iso->appenders, UINT64_MAX, mint);
 }
 
 size_t isolation_appenders_count(struct isolation *iso)

@@ -80,7 +80,7 @@ static bool list_files(struct mapper *m, struct err *err)
         if (!name_number(name, &number))
             continue;
         struct mapper_file *f = add_file(m, number);
-        f->finished = f->synced = true;
+        f->finished = true;
         ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) && m->fs->size(m->fs, f->file, &f->size, err);
     }
     mem_sort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
@@ -198,7 +198,6 @@ static bool walk_file(const struct mapper_file *f, mapped_visit *visit, void *ar
             return err_set(err, ERR_CORRUPT, "checksum mismatch expected:%x, actual:%x", want, got);
         k.encoding = encoding & (uint8_t)~OUT_OF_ORDER_BIT;
         k.out_of_order = encoding & OUT_OF_ORDER_BIT;
-        k.samples = get_be16(bytes.p);
         visit(arg, &k);
         at += length + 4;
     }
@@ -283,9 +282,8 @@ static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file,
     if (!ok && *file) {
         fs->close(fs, *file);
         *file = NULL;
-        if (!fs->remove(fs, unbegun, &ignored) && !fs->remove(fs, final, &ignored)) {
-            /* By its first name it is removed at the next opening; by its last it is whole. */
-        }
+        if (!fs->remove(fs, unbegun, &ignored)) /* by its first name it is removed at the next opening; by its last it is whole */
+            (void)!fs->remove(fs, final, &ignored);
     }
     return ok;
 }
@@ -296,12 +294,12 @@ static bool cut(struct mapper *m, struct err *err)
     struct mapper_file *old = open_file(m);
     uint32_t number = next_number(m);
     struct fs_file *file;
-    if (m->read_only || !flush(m, err) || (old && !old->synced && !m->fs->sync(m->fs, old->file, err)))
+    if (m->read_only || !flush(m, err) || (old && !m->fs->sync(m->fs, old->file, err)))
         return false;
     if (!begin_file(m, number, &file, err))
         return false;
     if (old)
-        old->finished = old->synced = true;
+        old->finished = true;
     add_file(m, number)->file = file;
     m->cut_next = false;
     return true;
@@ -344,12 +342,6 @@ bool mapper_flush(struct mapper *m, struct err *err)
     lock_take(&m->lock);
     struct mapper_file *f = open_file(m);
     bool ok = !f || ((f->file || begin_file(m, f->number, &f->file, err)) && flush(m, err));
-    for (size_t i = 0; i < m->files_count; i++) {
-        struct mapper_file *k = m->files[i];
-        struct err ignored;
-        if (k->finished && !k->synced)
-            k->synced = m->fs->sync(m->fs, k->file, &ignored);
-    }
     lock_give(&m->lock);
     return ok;
 }
@@ -473,7 +465,7 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
     }
     const struct fs_map map = f->map; /* another reader may map it any time */
     lock_give(&m->lock);
-    if (in_memory || !ok)
+    if (in_memory)
         return ok;
     if (!map.p)
         return read_file(m, f, at, scratch, encoding, bytes, err);

@@ -20,8 +20,7 @@ struct mapper_file {
     struct fs_file *file;
     uint64_t size; /* written */
     struct fs_map map;
-    bool finished; /* nothing is appended any more */
-    bool synced;
+    bool finished; /* synced; nothing is appended any more */
 };
 struct mapper {
     struct fs *fs;
@@ -45,7 +44,6 @@ void mapper_close(struct mapper *m); /* flushes */
 struct mapped_chunk {
     uint64_t series_ref, ref;
     int64_t mint, maxt;
-    uint16_t samples;
     uint8_t encoding;
     bool out_of_order;
 };
@@ -63,7 +61,7 @@ MUST_CHECK bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch,
 /* Drops files below the one that `lowest` (a file number) names; the open one stays, but the next chunk begins another. */
 void mapper_truncate(struct mapper *m, uint32_t lowest);
 void mapper_free_dropped(struct mapper *m); /* no reader has references to them any more */
-bool mapper_flush(struct mapper *m, struct err *err); /* false: stalled. Syncs finished files */
+bool mapper_flush(struct mapper *m, struct err *err); /* false: stalled */
 /* Marks files that somebody removed or cut, for the next start. True: some were removed, and can still be read. On the thread that truncates. */
 bool mapper_watch(struct mapper *m);
 static inline uint64_t mapper_pending_bytes(struct mapper *m)

@@ -25,13 +25,9 @@ static void id_list_push(struct id_list *l, uint32_t id)
     if (l->n >= l->capacity) {
         /* A quarter of slack: most lists of a steady head do not grow again. */
         uint32_t capacity = l->n < 16 ? l->n * 2 : l->n + l->n / 4;
-        uint32_t *v = l->capacity ? l->u.many : NULL;
-        if (!v) {
-            v = mem_realloc(NULL, capacity * sizeof *v);
-            memcpy(v, l->u.few, l->n * sizeof *v);
-        } else {
-            v = mem_realloc_array(v, capacity, sizeof *v);
-        }
+        uint32_t *v = mem_realloc_array(l->capacity ? l->u.many : NULL, capacity, sizeof *v);
+        if (l->capacity == 0)
+            memcpy(v, l->u.few, sizeof l->u.few);
         l->u.many = v;
         l->capacity = capacity;
     }
@@ -70,9 +66,9 @@ static void id_list_filter(const struct memindex *ix, struct id_list *l)
 
 static const struct postings_source_ops source_ops;
 
-void memindex_init(struct memindex *ix, struct pool *pool)
+void memindex_init(struct memindex *ix)
 {
-    *ix = (struct memindex){ .source = { &source_ops }, .pool = pool, .symbols = symtab_new() };
+    *ix = (struct memindex){ .source = { &source_ops }, .symbols = symtab_new() };
     lock_init(&ix->values_lock);
 }
 
@@ -233,14 +229,8 @@ void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pai
     for (size_t i = 0; i < ls.n; i++) {
         if (intern_recent(ix, i, &ls.v[i], &pairs[i]))
             continue;
-        size_t before = symtab_count(ix->symbols);
         pairs[i].name = symtab_intern(ix->symbols, ls.v[i].name);
-        if (symtab_count(ix->symbols) != before)
-            ix->text_bytes += ls.v[i].name.n;
-        before = symtab_count(ix->symbols);
         pairs[i].value = symtab_intern(ix->symbols, ls.v[i].value);
-        if (symtab_count(ix->symbols) != before)
-            ix->text_bytes += ls.v[i].value.n;
         if (i < RECENT_PAIRS)
             ix->recent[i] = (struct recent_pair){ .pair = pairs[i], .known = true };
     }
@@ -250,13 +240,8 @@ void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs,
 {
     forget_recent(ix);
     for (size_t i = 0; i < n; i++) {
-        sym both[2] = { pairs[i].name, pairs[i].value };
-        for (int k = 0; k < 2; k++) {
-            size_t bytes = memindex_text(ix, both[k]).n, before = symtab_count(ix->symbols);
-            symtab_release(ix->symbols, both[k]);
-            if (symtab_count(ix->symbols) != before)
-                ix->text_bytes -= bytes;
-        }
+        symtab_release(ix->symbols, pairs[i].name);
+        symtab_release(ix->symbols, pairs[i].value);
     }
 }
 
@@ -287,8 +272,7 @@ static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
 
 uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n)
 {
-    if (ix->next_id == UINT32_MAX)
-        return UINT32_MAX;
+    ASSERT(ix->next_id < UINT32_MAX); /* X1 */
     uint32_t id = ix->next_id++;
     table_add(ix, hash, slot + 1);
     page_set(ix, id, slot + 1);

@@ -12,7 +12,6 @@
 #include "base/map.h"
 #include "base/symtab.h"
 #include "block/index/postings.h"
-#include "tsdb/head/pool_int.h"
 
 struct sym_pair {
     sym name, value;
@@ -57,7 +56,6 @@ struct recent_pair {
 struct memindex {
     struct recent_pair recent[RECENT_PAIRS]; /* forgotten whenever something is taken out */
     struct postings_source source;
-    struct pool *pool;
     struct symtab *symbols;
     struct hash_slot *table;
     size_t table_count, table_capacity;
@@ -69,10 +67,9 @@ struct memindex {
     struct map64 entries; /* name << 32 | value -> struct index_entry */
     struct map64 names;   /* name -> struct name_entry */
     struct lock values_lock;
-    uint64_t text_bytes;  /* of symbols */
     size_t dirty_count;
 };
-void memindex_init(struct memindex *ix, struct pool *pool);
+void memindex_init(struct memindex *ix);
 void memindex_deinit(struct memindex *ix);
 
 uint32_t labels_hash32(struct labels ls);
@@ -81,7 +78,7 @@ uint32_t labels_hash32(struct labels ls);
 uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cursor);
 /* Interns the labels into `pairs` (ls.n of them). */
 void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pairs);
-/* Adds a series; its new id. UINT32_MAX: no id is left. */
+/* Adds a series; its new id. The caller has seen that one is left. */
 uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n);
 /* Takes a series out of the tables and marks its pairs; the lists follow with memindex_sweep(). Symbols stay interned. */
 void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n);

@@ -41,10 +41,10 @@ struct head_set {
 
 /* ---- a series ---- */
 
-static void drop_hidden(struct columns *out, size_t n0, size_t hn0, size_t hidden)
+static void drop_hidden(struct columns *out, size_t hidden)
 {
-    for (; hidden > 0 && (out->n > n0 || out->hn > hn0); hidden--) {
-        bool h = out->hn > hn0 && (out->n == n0 || out->ht[out->hn - 1] > out->t[out->n - 1]);
+    for (; hidden > 0 && (out->n || out->hn); hidden--) {
+        bool h = out->hn && (out->n == 0 || out->ht[out->hn - 1] > out->t[out->n - 1]);
         if (h)
             out->hn--;
         else
@@ -64,7 +64,7 @@ static bool read_full_hidden(struct head_querier *q, const struct series_view *v
         ok = mapper_read(&q->h->mapper, v->full[i].ref, &q->bytes, &encoding, &bytes, err) &&
              chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &all, err);
     if (ok)
-        drop_hidden(&all, 0, 0, v->hidden);
+        drop_hidden(&all, v->hidden);
     for (size_t i = 0; ok && i < all.n; i++) {
         if (all.t[i] >= mint && all.t[i] <= maxt)
             columns_push(out, all.t[i], all.v[i]);
@@ -143,12 +143,11 @@ static void stay_inside(const struct querier *q, int64_t *mint, int64_t *maxt)
     *maxt = *maxt < q->maxt ? *maxt : q->maxt;
 }
 
-static bool look(const struct head_view *v, int64_t mint, int64_t maxt, struct series_view *out, struct err *err)
+static struct series_view look(const struct head_view *v, int64_t mint, int64_t maxt)
 {
     struct head_querier *q = v->q;
     arena_reset(&q->scratch);
-    return series_look(q->h, head_at(q->h, v->slot), v->slot, &q->user, mint, maxt, &q->scratch, out) ||
-           out_of_memory(err);
+    return series_look(q->h, head_at(q->h, v->slot), v->slot, &q->user, mint, maxt, &q->scratch);
 }
 
 /* All that the series has is in order, there, and visible. The stripe is held. */
@@ -183,7 +182,6 @@ static void keep_recent(const struct head_view *v, int64_t mint, int64_t maxt, c
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     struct head_view *v = container_of(base, struct head_view, base);
-    struct series_view seen;
     size_t n0 = out->n, hn0 = out->hn;
     stay_inside(&v->q->base, &mint, &maxt);
     if (v->has_newest && v->newest.t <= maxt) {
@@ -193,17 +191,16 @@ static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct co
     }
     if (v->repeats && read_recent(v, mint, maxt, out))
         return true;
-    if (!look(v, mint, maxt, &seen, err) || !read_in_order(v->q, &seen, mint, maxt, out, err) ||
-        !read_ooo(v->q, &seen, n0, hn0, mint, maxt, out, err))
+    const struct series_view seen = look(v, mint, maxt);
+    if (!read_in_order(v->q, &seen, mint, maxt, out, err) || !read_ooo(v->q, &seen, n0, hn0, mint, maxt, out, err))
         return err_wrap(err, "head");
-    struct intervals gone = { .v = seen.gone, .n = seen.gone_count };
-    columns_drop_intervals(out, n0, hn0, &gone);
+    columns_drop_intervals(out, n0, hn0, &seen.gone);
     if (v->repeats && out->hn == hn0)
         keep_recent(v, mint, maxt, out, n0);
     return true;
 }
 
-static bool show(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit, void *arg, struct err *err)
+bool head_show_chunk(const struct encoded_chunk *c, const struct intervals *gone, chunk_visit *visit, void *arg, struct err *err)
 {
     if (intervals_contain(gone, c->mint, c->maxt))
         return true;
@@ -214,28 +211,25 @@ static bool show_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int6
                         chunk_visit *visit, void *arg, struct err *err)
 {
     struct encoded_chunk c = { .mint = mint, .maxt = maxt };
-    return mapper_read(&q->h->mapper, ref, &q->bytes, &c.encoding, &c.bytes, err) && show(&c, gone, visit, arg, err);
+    return mapper_read(&q->h->mapper, ref, &q->bytes, &c.encoding, &c.bytes, err) && head_show_chunk(&c, gone, visit, arg, err);
 }
 
 static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
 {
     struct head_view *v = container_of(base, struct head_view, base);
-    struct series_view seen;
     stay_inside(&v->q->base, &mint, &maxt);
-    if (!look(v, mint, maxt, &seen, err))
-        return false;
-    struct intervals gone = { .v = seen.gone, .n = seen.gone_count };
+    const struct series_view seen = look(v, mint, maxt);
     bool ok = true;
     for (size_t i = 0; ok && i < seen.full_count; i++) {
         const struct head_chunk *c = &seen.full[i];
-        ok = show_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &gone, visit, arg, err);
+        ok = show_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &seen.gone, visit, arg, err);
     }
     if (ok && seen.open_encoding != CHUNK_NONE) {
         struct encoded_chunk c = { seen.open_mint, seen.open_maxt, seen.open_encoding, seen.open };
-        ok = show(&c, &gone, visit, arg, err);
+        ok = head_show_chunk(&c, &seen.gone, visit, arg, err);
     }
     for (size_t i = 0; ok && i < seen.ooo_count; i++)
-        ok = show_mapped(v->q, seen.ooo[i].ref, seen.ooo[i].mint, seen.ooo[i].maxt, &gone, visit, arg, err);
+        ok = show_mapped(v->q, seen.ooo[i].ref, seen.ooo[i].mint, seen.ooo[i].maxt, &seen.gone, visit, arg, err);
     struct raw_samples open = { .v = seen.ooo_open, .n = seen.ooo_open_count };
     return ok && raw_encode(&open, (struct raw_limits){ 0 }, visit, arg, err);
 }
@@ -246,15 +240,9 @@ static const struct series_ops view_ops = { .read = view_read, .chunks = view_ch
 
 static bool overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
 {
-    bool yes = s->open != OPEN_NONE && s->chunk_mint <= maxt && s->floats.t >= mint;
-    for (size_t i = 0; !yes && i < s->full_count; i++)
-        yes = s->full[i].mint <= maxt && s->full[i].mint + (int64_t)s->full[i].span >= mint;
     const struct series_extra *x = s->extra;
-    for (size_t i = 0; x && !yes && i < x->ooo_chunks_count; i++)
-        yes = x->ooo_chunks[i].mint <= maxt && x->ooo_chunks[i].maxt >= mint;
-    if (x && !yes && x->ooo.n)
-        yes = x->ooo.v[0].t <= maxt && x->ooo.v[x->ooo.n - 1].t >= mint;
-    return yes;
+    return series_overlaps(s, mint, maxt) || series_ooo_overlaps(s, mint, maxt) ||
+           (x && x->ooo.n && x->ooo.v[0].t <= maxt && x->ooo.v[x->ooo.n - 1].t >= mint);
 }
 
 /* Is there something in the querier's range? Notes the newest sample, where that is all that is wanted and it is at hand. The stripe
@@ -460,7 +448,7 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
     return out->v || out_of_memory(err);
 }
 
-/* Syms of the values of `name` (or, with p == NULL, of all names) of the series that match. */
+/* Syms of the values of `name` (or, with name.p NULL, of all names) of the series that match. */
 static bool gather_syms(struct head_querier *q, const struct matchers *ms, struct str name, sym **v, size_t *n,
                         struct err *err)
 {

@@ -52,7 +52,7 @@ struct replay {
     uint64_t *old_refs;        /* replaced by later ones of the same labels */
     size_t old_refs_n, old_refs_capacity;
     uint64_t highest_ref;      /* of anything that was read: none of them is given to a new series */
-    int64_t mint, maxt, ooo_mint, ooo_maxt; /* seen */
+    struct wal_bounds seen, seen_ooo;
 };
 
 /* ---- references ---- */
@@ -95,7 +95,6 @@ static void found_free(struct replay *r)
         mem_free(f);
     }
     map64_deinit(&r->found);
-    r->found = (struct map64){ 0 };
 }
 
 static void found_visit(void *arg, const struct mapped_chunk *c)
@@ -164,33 +163,15 @@ static bool load_chunks(struct replay *r, struct err *err)
 
 /* ---- series ---- */
 
-static void seen(struct replay *r, int64_t mint, int64_t maxt)
-{
-    r->mint = mint < r->mint ? mint : r->mint;
-    r->maxt = maxt > r->maxt ? maxt : r->maxt;
-}
-static void seen_ooo(struct replay *r, int64_t mint, int64_t maxt)
-{
-    r->ooo_mint = mint < r->ooo_mint ? mint : r->ooo_mint;
-    r->ooo_maxt = maxt > r->ooo_maxt ? maxt : r->ooo_maxt;
-}
-
 /* The chunks that were found under `ref` are the series' from now on. */
 static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct found_chunks *f)
 {
-    struct head *h = r->h;
     for (size_t i = 0; i < f->n; i++) {
         const struct mapped_chunk *c = &f->v[i];
-        if (c->out_of_order) {
-            struct series_extra *x = series_extra(s);
-            x->ooo_chunks = mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
-            x->ooo_chunks[x->ooo_chunks_count++] = (struct ooo_chunk){ c->ref, c->mint, c->maxt, c->samples, c->encoding };
-            seen_ooo(r, c->mint, c->maxt);
-        } else if (s->full_count < FULL_CHUNKS_MAX) {
-            struct head_chunk k = { c->ref, c->mint, (uint32_t)(c->maxt - c->mint), c->samples, c->encoding };
-            series_add_full(h, s, &k);
-            seen(r, c->mint, c->maxt);
-        }
+        if (!c->out_of_order && s->full_count >= FULL_CHUNKS_MAX)
+            continue;
+        series_add_mapped(r->h, s, c);
+        wal_bounds_join(c->out_of_order ? &r->seen_ooo : &r->seen, (struct wal_bounds){ c->mint, c->maxt });
     }
     map64_remove(&r->found, ref);
     mem_free(f->v);
@@ -200,11 +181,10 @@ static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot)
 {
     struct found_chunks *f = map64_get(&r->found, ref);
-    int64_t mint = s->chunk_mint, maxt = s->floats.t;
     ref_put(r, ref, slot);
     s->unlogged_by = 0;
     if (s->open != OPEN_NONE)
-        seen(r, mint, maxt);
+        wal_bounds_join(&r->seen, (struct wal_bounds){ s->chunk_mint, s->floats.t });
     if (!f)
         return;
     /* A mapped chunk that reaches the loaded one is the loaded one, and more. */
@@ -213,7 +193,7 @@ void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32
         if (!f->v[i].out_of_order && f->v[i].maxt > reach)
             reach = f->v[i].maxt;
     }
-    if (s->open != OPEN_NONE && reach >= mint)
+    if (s->open != OPEN_NONE && reach >= s->chunk_mint)
         series_drop_chunks(r->h, s);
     attach(r, s, ref, f);
 }
@@ -305,7 +285,7 @@ static void replay_histograms(struct replay *r)
         }
         stage_settle(r->stage, slot);
         if (v->t >= r->min_valid && series_append_histogram(r->h, s, slot, v->t, v->h, v->fh, 0))
-            seen(r, v->t, v->t);
+            wal_bounds_add(&r->seen, v->t);
     }
 }
 
@@ -337,15 +317,14 @@ static void replay_exemplars(struct replay *r)
 {
     for (size_t i = 0; i < r->record.n; i++) {
         struct record_exemplar *v = &r->record.exemplars[i];
-        struct labels labels;
         uint32_t slot;
         struct head_series *s = series_of(r, v->ref, &slot);
         if (!s) {
             r->unknown_exemplars++;
             continue;
         }
-        if (v->e.t >= r->min_valid && series_labels(r->h, s, &r->record.arena, &labels))
-            (void)exemplar_ring_add(r->h->exemplars, labels, &v->e, time_load(&r->h->ooo_window));
+        if (v->e.t >= r->min_valid)
+            (void)exemplar_ring_add(r->h->exemplars, series_labels(r->h, s, &r->record.arena), &v->e, time_load(&r->h->ooo_window));
     }
 }
 
@@ -367,12 +346,11 @@ static void replay_metadata(struct replay *r)
 static void replay_ooo(struct replay *r, uint64_t ref, const struct raw_sample *sample)
 {
     uint32_t slot;
-    bool cut;
     struct head_series *s = series_of(r, ref, &slot);
     if (!s)
         r->unknown_samples++;
-    else if (series_append_ooo(r->h, s, sample, &cut, NULL))
-        seen_ooo(r, sample->t, sample->t);
+    else if (series_append_ooo(r->h, s, sample, NULL))
+        wal_bounds_add(&r->seen_ooo, sample->t);
 }
 
 /* What was logged before a marker is in the chunk that it names. */
@@ -517,10 +495,8 @@ static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t num
     bool ok = wal_segments_list(r->h->fs, dir, &s, err);
     if (ok && s.n)
         ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &damage, err);
-    if (ok && damage.found) {
-        *err = damage.err;
-        ok = err_wrap(err, "backfill checkpoint");
-    }
+    if (ok && damage.found)
+        ok = err_copy(err, &damage.err) || err_wrap(err, "backfill checkpoint");
     wal_segments_deinit(&s);
     return ok;
 }
@@ -544,7 +520,6 @@ static bool replay_wal(struct replay *r, const struct snapshot_place *from, stru
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     bool found;
     uint32_t number = 0, first = 0;
-    int64_t mint, maxt;
     bool ok = checkpoint_last(h->fs, dir, &found, &number, err) && wal_segments_list(h->fs, dir, &s, err);
     show_first(r, found ? number : 0, &s);
     r->stage = stage_new(h, h->o.replay_threads);
@@ -562,10 +537,8 @@ static bool replay_wal(struct replay *r, const struct snapshot_place *from, stru
         if (!ok && err->code == ERR_NOT_FOUND)
             ok = err_wrap(err, "repair corrupted WAL: cannot handle error");
     }
-    stage_free(r->stage, &mint, &maxt);
+    stage_free(r->stage, &r->seen);
     r->stage = NULL;
-    if (maxt != INT64_MIN)
-        seen(r, mint, maxt);
     if (ok && damage.found)
         ok = repair(r, dir, &damage, &h->stats.wal_corruptions, err);
     show_end(r);
@@ -628,25 +601,23 @@ static void settle(struct replay *r)
     if (r->highest_ref >= h->next_ref)
         h->next_ref = r->highest_ref + 1;
     if (r->min_valid != INT64_MIN) { /* begins where blocks end, even when it is empty */
-        r->mint = r->mint < r->min_valid ? r->min_valid : r->mint;
-        if (r->maxt == INT64_MIN || r->maxt < r->min_valid)
-            r->maxt = r->min_valid;
-        if (r->mint == INT64_MAX)
-            r->mint = r->min_valid;
+        if (r->seen.mint < r->min_valid || r->seen.mint == INT64_MAX)
+            r->seen.mint = r->min_valid;
+        if (r->seen.maxt < r->min_valid)
+            r->seen.maxt = r->min_valid;
         atomic_store(&h->min_valid, r->min_valid);
     }
-    if (r->maxt != INT64_MIN && r->mint != INT64_MAX)
-        head_observe_times(h, r->mint, r->maxt);
-    if (r->ooo_maxt != INT64_MIN)
-        head_observe_ooo_times(h, r->ooo_mint, r->ooo_maxt);
+    if (r->seen.maxt != INT64_MIN && r->seen.mint != INT64_MAX)
+        head_observe_times(h, r->seen.mint, r->seen.maxt);
+    if (r->seen_ooo.maxt != INT64_MIN)
+        head_observe_ooo_times(h, r->seen_ooo.mint, r->seen_ooo.maxt);
     for (size_t i = 0; i < r->old_refs_n; i++)
         head_keep_ref(h, r->old_refs[i]);
 }
 
 bool head_replay(struct head *h, int64_t min_valid, struct err *err)
 {
-    struct replay r = { .h = h, .min_valid = min_valid, .mint = INT64_MAX, .maxt = INT64_MIN, .ooo_mint = INT64_MAX,
-                        .ooo_maxt = INT64_MIN };
+    struct replay r = { .h = h, .min_valid = min_valid, .seen = WAL_BOUNDS_NONE, .seen_ooo = WAL_BOUNDS_NONE };
     struct stopwatch w = stopwatch_start();
     struct snapshot_place from = { 0 };
     bool loaded = false;

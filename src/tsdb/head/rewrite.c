@@ -66,28 +66,21 @@ static void put_mapped(struct rewriting *r, uint64_t ref, uint64_t chunk_ref)
 static void put_series(struct rewriting *r, struct head_series *s, uint32_t slot)
 {
     struct lock *lock = &head_stripe(r->h, s)->lock;
-    struct series_view v;
-    struct labels labels;
     rwlock_take_read(&r->h->index_lock);
-    bool ok = series_labels(r->h, s, &r->arena, &labels);
-    record_series_begin(&r->record);
-    if (ok)
-        record_series_item(&r->record, s->ref, labels);
+    record_begin(&r->record, RECORD_SERIES);
+    record_series_item(&r->record, s->ref, series_labels(r->h, s, &r->arena));
     rwlock_give_read(&r->h->index_lock);
-    if (!ok || !series_look(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena, &v)) {
-        r->ok = err_set(r->err, ERR_LIMIT, "out of memory");
-        return;
-    }
+    const struct series_view v = series_look(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena);
     put(r);
     for (size_t i = 0; i < v.full_count; i++)
         put_mapped(r, s->ref, v.full[i].ref);
     if (v.open_encoding != CHUNK_NONE)
         put_chunk(r, s->ref, &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
-    record_tombstones_begin(&r->record);
-    for (size_t i = 0; i < v.gone_count; i++)
-        record_tombstone_item(&r->record, s->ref, v.gone[i]);
+    record_begin(&r->record, RECORD_TOMBSTONES);
+    for (size_t i = 0; i < v.gone.n; i++)
+        record_tombstone_item(&r->record, s->ref, v.gone.v[i]);
     put(r);
-    record_metadata_begin(&r->record);
+    record_begin(&r->record, RECORD_METADATA);
     lock_take(lock);
     if (s->extra && s->extra->metadata)
         record_metadata_item(&r->record, s->ref, s->extra->metadata);
@@ -104,7 +97,7 @@ static void put_late(struct rewriting *r, struct head_series *s, uint32_t slot)
     const struct series_extra *x = s->extra;
     for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
         put_mapped(r, s->ref, x->ooo_chunks[i].ref);
-        record_markers_begin(&r->record);
+        record_begin(&r->record, RECORD_MMAP_MARKERS);
         record_marker_item(&r->record, s->ref, x->ooo_chunks[i].ref);
         put(r);
     }

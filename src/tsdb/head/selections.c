@@ -7,7 +7,6 @@ struct selection {
     uint32_t *ids; /* in the order of labels */
     size_t n, capacity;
     uint32_t next_id; /* series from here on have not been looked at */
-    size_t text_bytes;
     char text[];
 };
 
@@ -72,12 +71,12 @@ static bool add_newer(struct head *h, const struct matchers *ms, struct arena *a
 {
     for (; one->next_id < h->index.next_id; one->next_id++) {
         const struct head_series *s = series_of(h, one->next_id);
-        struct labels ls;
         if (!s)
             continue;
-        if (!series_labels(h, s, a, &ls))
+        struct label *v = arena_try_alloc_array(a, s->labels_count, sizeof *v);
+        if (!v)
             return false;
-        if (matchers_match(ms, ls))
+        if (matchers_match(ms, series_labels_in(h, s, v)))
             insert(h, one, one->next_id);
     }
     return true;
@@ -133,7 +132,6 @@ static struct selection *selection_of(struct selections *s, struct str text)
     if (one)
         return one;
     one = mem_alloc(sizeof *one + text.n);
-    one->text_bytes = text.n;
     memcpy(one->text, text.p, text.n);
     map_put(&s->by_text, str_of(one->text, text.n), one);
     return one;
@@ -152,9 +150,8 @@ void selections_put(struct head *h, const struct matchers *ms, const uint32_t *s
             forget_all(s);
         struct selection *one = selection_of(s, text);
         s->ids += n - one->n;
-        one->ids = mem_realloc_array(one->ids, n ? n : 1, sizeof *one->ids);
-        one->n = n;
-        one->capacity = n ? n : 1;
+        one->ids = mem_realloc_array(one->ids, n, sizeof *one->ids);
+        one->n = one->capacity = n;
         one->next_id = h->index.next_id;
         for (size_t i = 0; i < n; i++)
             one->ids[i] = head_at(h, slots[i])->id;

@@ -28,21 +28,27 @@ static void set_open(struct head_series *s, enum open_kind k)
 
 /* ---- full chunks ---- */
 
-void series_add_full(struct head *h, struct head_series *s, const struct head_chunk *c)
+void series_add_mapped(struct head *h, struct head_series *s, const struct mapped_chunk *c)
 {
+    if (c->out_of_order) {
+        struct series_extra *x = series_extra(s);
+        x->ooo_chunks = mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
+        x->ooo_chunks[x->ooo_chunks_count++] = (struct ooo_chunk){ c->ref, c->mint, c->maxt };
+        return;
+    }
+    ASSERT((uint64_t)c->maxt - (uint64_t)c->mint <= UINT32_MAX); /* C2 */
     if (s->full_count == s->full_capacity) {
         size_t got, want = s->full_capacity + (s->full_capacity < 8 ? 2u : s->full_capacity / 4u);
-        ASSERT(want < UINT16_MAX);
         struct head_chunk *v = pool_take(&h->pool, want * sizeof *v, &got);
         if (s->full_count)
             memcpy(v, s->full, s->full_count * sizeof *v);
         pool_give(&h->pool, s->full, s->full_capacity * sizeof *v);
         s->full = v;
-        s->full_capacity = (uint16_t)(got / sizeof *v > UINT16_MAX ? UINT16_MAX : got / sizeof *v);
+        s->full_capacity = u16_from_size(got / sizeof *v);
     }
-    s->full[s->full_count++] = *c;
+    s->full[s->full_count++] = (struct head_chunk){ c->ref, c->mint, (uint32_t)(c->maxt - c->mint) };
     if (s->open == OPEN_NONE)
-        s->floats.t = c->mint + (int64_t)c->span;
+        s->floats.t = c->maxt;
 }
 
 void series_drop_chunks(struct head *h, struct head_series *s)
@@ -92,23 +98,13 @@ void series_cut(struct head *h, struct head_series *s)
     size_t n = series_open_bytes(s);
     uint8_t *bytes = n <= sizeof local ? local : mem_realloc(NULL, n);
     series_copy_open(s, bytes);
-    struct mapped_chunk m = {
-        .series_ref = s->ref, .mint = s->chunk_mint, .maxt = s->floats.t, .samples = open_samples(s), .encoding = open_encoding(s),
-    };
-    struct head_chunk c = {
-        .ref = mapper_write(&h->mapper, &m, str_of((const char *)bytes, n)),
-        .mint = m.mint,
-        .span = (uint32_t)(m.maxt - m.mint),
-        .samples = m.samples,
-        .encoding = m.encoding,
-    };
-    ASSERT(m.maxt - m.mint <= UINT32_MAX);
-    series_add_full(h, s, &c);
+    struct mapped_chunk m = { .series_ref = s->ref, .mint = s->chunk_mint, .maxt = s->floats.t, .encoding = open_encoding(s) };
+    m.ref = mapper_write(&h->mapper, &m, str_of((const char *)bytes, n));
+    series_add_mapped(h, s, &m);
     counter_add_shared(&h->stats.chunks_created, 1);
     if (bytes != local)
         mem_free(bytes);
-    if (s->open == OPEN_FLOAT)
-        pieces_free(&h->pool, &s->bytes);
+    pieces_free(&h->pool, &s->bytes);
     /* A histogram's state stays: the chunk that follows is compared with it. */
     set_open(s, OPEN_NONE);
 }
@@ -118,6 +114,22 @@ int64_t series_mint(const struct head_series *s)
     if (s->full_count)
         return s->full[0].mint;
     return s->open != OPEN_NONE ? s->chunk_mint : INT64_MAX;
+}
+
+bool series_overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
+{
+    bool yes = s->open != OPEN_NONE && s->chunk_mint <= maxt && s->floats.t >= mint;
+    for (size_t i = 0; !yes && i < s->full_count; i++)
+        yes = s->full[i].mint <= maxt && s->full[i].mint + (int64_t)s->full[i].span >= mint;
+    return yes;
+}
+
+bool series_ooo_overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
+{
+    bool yes = false;
+    for (size_t i = 0; s->extra && !yes && i < s->extra->ooo_chunks_count; i++)
+        yes = s->extra->ooo_chunks[i].mint <= maxt && s->extra->ooo_chunks[i].maxt >= mint;
+    return yes;
 }
 
 /* ---- commits ---- */
@@ -170,6 +182,12 @@ static void begin_chunk(struct head *h, struct head_series *s, int64_t t)
 static __attribute__((noinline)) bool append_any_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t, uint64_t v,
                                                        uint32_t commit)
 {
+    if (v == STALE_NAN_BITS && s->open == OPEN_HISTOGRAM) {
+        const struct int_histogram ih = { .sum = f64_from_bits(v) };
+        const struct float_histogram fh = { .sum = f64_from_bits(v) };
+        const bool is_float = s->extra->histogram.is_float;
+        return series_append_histogram(h, s, slot, t, is_float ? NULL : &ih, is_float ? &fh : NULL, commit);
+    }
     if (series_reaches(s, t) || series_is_crowded(s))
         return false;
     if (s->open == OPEN_FLOAT) {
@@ -231,27 +249,18 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
     struct histogram_sample sample = { .t = t, .h = ih, .fh = fh };
     struct series_extra *x = series_extra(s);
     enum reset_flag flag = FLAG_UNKNOWN;
-    bool begin = s->open == OPEN_NONE;
     if (series_reaches(s, t) || series_is_crowded(s))
         return false;
-    if (s->open == OPEN_FLOAT || (s->open == OPEN_HISTOGRAM && x->histogram.is_float != (fh != NULL))) {
-        series_cut(h, s);
-        begin = true;
-        flag = histogram_chunk_first_flag(NULL, &sample);
-    } else if (begin) {
-        flag = histogram_chunk_first_flag(NULL, &sample);
-    } else if (histogram_is_full(h, s, t)) {
-        series_cut(h, s);
-        begin = true;
-        flag = histogram_chunk_first_flag(&x->histogram, &sample);
-    }
+    const bool same_kind = s->open == OPEN_HISTOGRAM && x->histogram.is_float == (fh != NULL);
+    bool begin = !same_kind || histogram_is_full(h, s, t);
     if (begin) {
+        flag = histogram_chunk_first_flag(same_kind ? &x->histogram : NULL, &sample);
         x->predicted = false;
-    } else if (!histogram_chunk_append(&x->histogram, &sample, &flag)) {
-        series_cut(h, s);
-        begin = true; /* and the prediction's mark stays, as upstream's does */
+    } else {
+        begin = !histogram_chunk_append(&x->histogram, &sample, &flag); /* and the prediction's mark stays, as upstream's does */
     }
     if (begin) {
+        series_cut(h, s);
         s->floats = (struct xor_state){ 0 };
         begin_chunk(h, s, t);
         histogram_chunk_start(&x->histogram, &sample, flag);
@@ -300,20 +309,11 @@ static bool ooo_write_chunk(void *arg, const struct encoded_chunk *c, struct err
 {
     (void)err;
     struct ooo_cut *cut = arg;
-    struct series_extra *x = cut->s->extra;
-    struct mapped_chunk m = {
-        .series_ref = cut->s->ref,
-        .mint = c->mint,
-        .maxt = c->maxt,
-        .samples = (uint16_t)chunk_samples(c->encoding, c->bytes),
-        .encoding = c->encoding,
-        .out_of_order = true,
-    };
-    struct ooo_chunk k = { mapper_write(&cut->h->mapper, &m, c->bytes), c->mint, c->maxt, m.samples, c->encoding };
-    x->ooo_chunks = mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
-    x->ooo_chunks[x->ooo_chunks_count++] = k;
+    struct mapped_chunk m = { .series_ref = cut->s->ref, .mint = c->mint, .maxt = c->maxt, .encoding = c->encoding, .out_of_order = true };
+    m.ref = mapper_write(&cut->h->mapper, &m, c->bytes);
+    series_add_mapped(cut->h, cut->s, &m);
     if (cut->markers)
-        buf_be64(cut->markers, k.ref);
+        buf_be64(cut->markers, m.ref);
     return true;
 }
 
@@ -327,38 +327,35 @@ void series_map_ooo(struct head *h, struct head_series *s, struct buf *markers)
     bool ok = raw_encode(&x->ooo, (struct raw_limits){ 0 }, ooo_write_chunk, &cut, &err);
     ASSERT(ok);
     raw_samples_deinit(&x->ooo);
-    if (x->ooo_memory_ready)
-        arena_reset(&x->ooo_memory);
+    arena_reset(&x->ooo_memory);
 }
 
-bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample, bool *cut, struct buf *markers)
+static struct raw_sample copy_sample(struct raw_sample s, struct arena *a)
+{
+    if (s.h) {
+        struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
+        int_histogram_copy(a, s.h, h);
+        s.h = h;
+    } else if (s.fh) {
+        struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
+        float_histogram_copy(a, s.fh, h);
+        s.fh = h;
+    }
+    return s;
+}
+
+bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample, struct buf *markers)
 {
     struct series_extra *x = series_extra(s);
     size_t limit = h->o.out_of_order_chunk ? h->o.out_of_order_chunk : OOO_CHUNK_SAMPLES;
-    *cut = false;
-    if (x->ooo.n >= limit && !h->opening) { /* at opening the markers in the log decide what is in chunks */
-        *cut = true;
+    if (x->ooo.n >= limit && !h->opening) /* at opening the markers in the log decide what is in chunks */
         series_map_ooo(h, s, markers);
-    }
     size_t at = x->ooo.n;
     while (at > 0 && x->ooo.v[at - 1].t >= sample->t)
         at--;
     if (at < x->ooo.n && x->ooo.v[at].t == sample->t)
         return false;
-    struct raw_sample copy = *sample;
-    if ((sample->h || sample->fh) && !x->ooo_memory_ready) {
-        arena_init(&x->ooo_memory, ARENA_NO_LIMIT);
-        x->ooo_memory_ready = true;
-    }
-    if (sample->h) {
-        struct int_histogram *ih = ARENA_NEW(&x->ooo_memory, struct int_histogram);
-        int_histogram_copy(&x->ooo_memory, sample->h, ih);
-        copy.h = ih;
-    } else if (sample->fh) {
-        struct float_histogram *fh = ARENA_NEW(&x->ooo_memory, struct float_histogram);
-        float_histogram_copy(&x->ooo_memory, sample->fh, fh);
-        copy.fh = fh;
-    }
+    const struct raw_sample copy = copy_sample(*sample, &x->ooo_memory);
     raw_samples_push(&x->ooo, &copy);
     memmove(x->ooo.v + at + 1, x->ooo.v + at, (x->ooo.n - 1 - at) * sizeof copy);
     x->ooo.v[at] = copy;
@@ -368,17 +365,8 @@ bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_s
 void series_set_metadata(struct head_series *s, const struct series_metadata *m)
 {
     struct series_extra *x = series_extra(s);
-    struct series_metadata *copy = mem_alloc(sizeof *copy + m->unit.n + m->help.n);
-    char *text = (char *)(copy + 1);
-    copy->type = m->type;
-    copy->unit = str_of(text, m->unit.n);
-    copy->help = str_of(text + m->unit.n, m->help.n);
-    if (m->unit.n)
-        memcpy(text, m->unit.p, m->unit.n);
-    if (m->help.n)
-        memcpy(text + m->unit.n, m->help.p, m->help.n);
     mem_free(x->metadata);
-    x->metadata = copy;
+    x->metadata = record_metadata_dup(m);
 }
 
 /* ---- looking ---- */
@@ -402,7 +390,7 @@ static uint32_t visible_total(struct head *h, const struct head_series *s, uint3
     return visible;
 }
 
-static bool look_full(const struct head_series *s, int64_t mint, int64_t maxt, struct arena *a, struct series_view *out)
+static void look_full(const struct head_series *s, int64_t mint, int64_t maxt, struct arena *a, struct series_view *out)
 {
     size_t from = 0, to = s->full_count;
     while (from < to && s->full[from].mint + (int64_t)s->full[from].span < mint)
@@ -412,92 +400,62 @@ static bool look_full(const struct head_series *s, int64_t mint, int64_t maxt, s
             to--;
     }
     out->full_count = to - from;
-    if (out->full_count == 0)
-        return true;
-    out->full = arena_try_alloc_array(a, out->full_count, sizeof *out->full);
-    if (!out->full)
-        return false;
-    memcpy(out->full, s->full + from, out->full_count * sizeof *out->full);
-    return true;
+    if (out->full_count)
+        out->full = memcpy(arena_alloc_array(a, out->full_count, sizeof *out->full), s->full + from, out->full_count * sizeof *out->full);
 }
 
-static bool look_open(const struct head_series *s, uint32_t hide, int64_t mint, int64_t maxt, struct arena *a,
+static void look_open(const struct head_series *s, uint32_t hide, int64_t mint, int64_t maxt, struct arena *a,
                       struct series_view *out)
 {
     uint16_t n = s->open == OPEN_NONE ? 0 : open_samples(s);
     if (hide >= n) {
         out->hidden = hide - n;
-        return true;
+        return;
     }
     if (s->floats.t < mint || s->chunk_mint > maxt)
-        return true;
+        return;
     size_t bytes = series_open_bytes(s);
-    char *copy = arena_try_alloc(a, bytes);
-    if (!copy)
-        return false;
+    char *copy = arena_alloc(a, bytes);
     series_copy_open(s, copy);
     put_be16(copy, (uint16_t)(n - hide));
     out->open = str_of(copy, bytes);
     out->open_encoding = open_encoding(s);
     out->open_mint = s->chunk_mint;
     out->open_maxt = s->floats.t;
-    return true;
 }
 
-static bool copy_sample(const struct raw_sample *s, struct arena *a, struct raw_sample *out)
-{
-    *out = *s;
-    if (s->h) {
-        struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
-        int_histogram_copy(a, s->h, h);
-        out->h = h;
-    } else if (s->fh) {
-        struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
-        float_histogram_copy(a, s->fh, h);
-        out->fh = h;
-    }
-    return true;
-}
-
-static bool look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, struct arena *a, struct series_view *out)
+static void look_ooo(const struct series_extra *x, int64_t mint, int64_t maxt, struct arena *a, struct series_view *out)
 {
     if (x->gone.n) {
-        out->gone = arena_try_alloc_array(a, x->gone.n, sizeof *out->gone);
-        if (!out->gone)
-            return false;
-        memcpy(out->gone, x->gone.v, x->gone.n * sizeof *out->gone);
-        out->gone_count = x->gone.n;
+        out->gone.v = memcpy(arena_alloc_array(a, x->gone.n, sizeof *x->gone.v), x->gone.v, x->gone.n * sizeof *x->gone.v);
+        out->gone.n = x->gone.n;
     }
     if (x->ooo_chunks_count) {
-        out->ooo = arena_try_alloc_array(a, x->ooo_chunks_count, sizeof *out->ooo);
-        if (!out->ooo)
-            return false;
+        out->ooo = arena_alloc_array(a, x->ooo_chunks_count, sizeof *out->ooo);
         for (size_t i = 0; i < x->ooo_chunks_count; i++) {
             if (x->ooo_chunks[i].mint <= maxt && x->ooo_chunks[i].maxt >= mint)
                 out->ooo[out->ooo_count++] = x->ooo_chunks[i];
         }
     }
     if (x->ooo.n && x->ooo.v[0].t <= maxt && x->ooo.v[x->ooo.n - 1].t >= mint) {
-        out->ooo_open = arena_try_alloc_array(a, x->ooo.n, sizeof *out->ooo_open);
-        if (!out->ooo_open)
-            return false;
+        out->ooo_open = arena_alloc_array(a, x->ooo.n, sizeof *out->ooo_open);
         for (size_t i = 0; i < x->ooo.n; i++)
-            copy_sample(&x->ooo.v[i], a, &out->ooo_open[out->ooo_open_count++]);
+            out->ooo_open[out->ooo_open_count++] = copy_sample(x->ooo.v[i], a);
     }
-    return true;
 }
 
-bool series_look(struct head *h, struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t mint,
-                 int64_t maxt, struct arena *a, struct series_view *out)
+struct series_view series_look(struct head *h, struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t mint,
+                               int64_t maxt, struct arena *a)
 {
-    *out = (struct series_view){ 0 };
+    struct series_view out = { 0 };
     struct stripe *st = head_stripe(h, s);
     lock_take(&st->lock);
-    uint32_t hide = s->total - visible_total(h, s, slot, reader);
-    bool ok = look_open(s, hide, mint, maxt, a, out) && look_full(s, mint, maxt, a, out) &&
-              (!s->extra || look_ooo(s->extra, mint, maxt, a, out));
+    look_open(s, s->total - visible_total(h, s, slot, reader), mint, maxt, a, &out);
+    look_full(s, mint, maxt, a, &out);
+    if (s->extra)
+        look_ooo(s->extra, mint, maxt, a, &out);
     lock_give(&st->lock);
-    return ok;
+    return out;
 }
 
 bool series_all_visible(struct head *h, const struct head_series *s, uint32_t slot, const struct isolation_user *reader)

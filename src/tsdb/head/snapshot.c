@@ -112,14 +112,11 @@ static void put_open_chunk(struct buf *b, const struct head_series *s, struct ar
 
 static bool put_series(struct writer *w, const struct head_series *s, struct arena *a, struct err *err)
 {
-    struct labels labels;
     arena_reset(a);
-    if (!series_labels(w->h, s, a, &labels))
-        return err_set(err, ERR_LIMIT, "out of memory");
     buf_reset(&w->bytes);
     buf_byte(&w->bytes, SNAPSHOT_SERIES);
     buf_be64(&w->bytes, s->ref);
-    record_put_labels(&w->bytes, labels);
+    record_put_labels(&w->bytes, series_labels(w->h, s, a));
     buf_be64(&w->bytes, 0);
     buf_uvarint(&w->bytes, s->open != OPEN_NONE);
     if (s->open != OPEN_NONE)
@@ -162,8 +159,8 @@ static void put_exemplar(void *arg, struct labels series, const struct exemplar 
         return;
     buf_reset(&w->bytes);
     record_samples_begin(&w->bytes, RECORD_EXEMPLARS, s->ref, e->t);
-    w->bytes.p[0] = SNAPSHOT_EXEMPLARS;
     record_exemplar_item(&w->bytes, s->ref, e->t, s->ref, e);
+    w->bytes.p[0] = SNAPSHOT_EXEMPLARS;
     o->ok = put(w, o->err);
 }
 
@@ -320,9 +317,8 @@ static bool load_exemplars(struct loader *l, struct str bytes)
     for (size_t i = 0; ok && l->replay && i < l->record.n; i++) {
         const struct record_exemplar *e = &l->record.exemplars[i];
         const struct head_series *s = replay_series_of(l->replay, e->ref);
-        struct labels labels;
-        if (s && series_labels(l->h, s, &l->record.arena, &labels))
-            (void)exemplar_ring_add(l->h->exemplars, labels, &e->e, time_load(&l->h->ooo_window));
+        if (s)
+            (void)exemplar_ring_add(l->h->exemplars, series_labels(l->h, s, &l->record.arena), &e->e, time_load(&l->h->ooo_window));
     }
     buf_deinit(&copy);
     return ok;

@@ -42,7 +42,7 @@ struct helper {
     struct batch *first, *last; /* to do, oldest first */
     size_t waiting;             /* of them, the one in hand included */
     pthread_cond_t changed;     /* waiting, or ending */
-    int64_t mint, maxt;
+    struct wal_bounds times;    /* of what the series took */
 };
 struct stage {
     struct head *h;
@@ -58,21 +58,10 @@ struct stage {
 
 /* ---- applying ---- */
 
-static void apply_stale(struct head *h, struct head_series *s, uint32_t slot, int64_t t, struct helper *who)
-{
-    struct int_histogram ih = { .sum = f64_from_bits(STALE_NAN_BITS) };
-    struct float_histogram fh = { .sum = f64_from_bits(STALE_NAN_BITS) };
-    bool is_float = s->extra->histogram.is_float;
-    if (series_append_histogram(h, s, slot, t, is_float ? NULL : &ih, is_float ? &fh : NULL, 0)) {
-        who->mint = t < who->mint ? t : who->mint;
-        who->maxt = t > who->maxt ? t : who->maxt;
-    }
-}
-
 static void apply(struct head *h, const struct batch *b, struct helper *who)
 {
     struct head_series *segment = head_at(h, b->segment * SERIES_PER_SEGMENT);
-    int64_t mint = who->mint, maxt = who->maxt;
+    struct wal_bounds times = who->times;
     for (uint32_t i = 0; i < b->n; i++) {
         const struct staged *x = &b->v[i];
         struct head_series *s = &segment[x->place];
@@ -82,15 +71,10 @@ static void apply(struct head *h, const struct batch *b, struct helper *who)
             __builtin_prefetch(&segment[b->v[i + 2 * PREFETCH].place], 1);
         if (i + PREFETCH < b->n)
             series_prefetch(&segment[b->v[i + PREFETCH].place]);
-        if (UNLIKELY(x->v == STALE_NAN_BITS && s->open == OPEN_HISTOGRAM)) {
-            apply_stale(h, s, slot, t, who);
-        } else if (series_append_float(h, s, slot, t, x->v, 0)) {
-            mint = t < mint ? t : mint;
-            maxt = t > maxt ? t : maxt;
-        }
+        if (series_append_float(h, s, slot, t, x->v, 0))
+            wal_bounds_add(&times, t);
     }
-    who->mint = mint < who->mint ? mint : who->mint;
-    who->maxt = maxt > who->maxt ? maxt : who->maxt;
+    who->times = times;
 }
 
 static void help(void *arg)
@@ -214,8 +198,7 @@ void stage_settle(struct stage *st, uint32_t slot)
 static void helper_init(struct stage *st, struct helper *w)
 {
     w->st = st;
-    w->mint = INT64_MAX;
-    w->maxt = INT64_MIN;
+    w->times = WAL_BOUNDS_NONE;
     pthread_cond_init(&w->changed, NULL);
 }
 
@@ -238,7 +221,7 @@ struct stage *stage_new(struct head *h, unsigned threads)
     return st;
 }
 
-void stage_free(struct stage *st, int64_t *mint, int64_t *maxt)
+void stage_free(struct stage *st, struct wal_bounds *times)
 {
     for (size_t i = 0; i < st->shelves_count; i++) {
         if (st->shelves[i].batch)
@@ -249,14 +232,12 @@ void stage_free(struct stage *st, int64_t *mint, int64_t *maxt)
     for (unsigned i = 0; i < st->threads; i++)
         pthread_cond_broadcast(&st->helpers[i].changed);
     lock_give(&st->lock);
-    *mint = st->own.mint;
-    *maxt = st->own.maxt;
+    wal_bounds_join(times, st->own.times);
     for (unsigned i = 0; i < st->threads; i++) {
         struct helper *w = &st->helpers[i];
         thread_join(&w->thread);
         pthread_cond_destroy(&w->changed);
-        *mint = w->mint < *mint ? w->mint : *mint;
-        *maxt = w->maxt > *maxt ? w->maxt : *maxt;
+        wal_bounds_join(times, w->times);
     }
     for (struct batch *b = st->spare, *next; b; b = next) {
         next = b->next;

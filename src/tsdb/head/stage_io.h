@@ -15,7 +15,7 @@ struct stage *stage_new(struct head *h, unsigned threads);
 void stage_put(struct stage *st, uint32_t slot, int64_t t, uint64_t v);
 /* All that was put for this series is applied, and nobody but the caller touches it until the next stage_put(). */
 void stage_settle(struct stage *st, uint32_t slot);
-/* All is applied and the helpers have ended. *mint and *maxt: of what the series took; INT64_MAX, INT64_MIN: nothing. */
-void stage_free(struct stage *st, int64_t *mint, int64_t *maxt);
+/* All is applied and the helpers have ended. The times of what the series took are added. */
+void stage_free(struct stage *st, struct wal_bounds *times);
 
 #endif

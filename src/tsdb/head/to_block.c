@@ -25,8 +25,6 @@ struct block_out {
     struct arena arena;
     struct buf scratch;
     struct chunk_list found, settled;
-    struct block_chunk *chunks;
-    size_t chunks_capacity;
     uint32_t *pairs;
     size_t pairs_capacity;
     struct block_writer writer;
@@ -37,16 +35,8 @@ struct block_out {
 static bool has_data(struct block_out *b, struct head_series *s)
 {
     struct lock *lock = &head_stripe(b->h, s)->lock;
-    bool yes = false;
     lock_take(lock);
-    if (b->ooo) {
-        for (size_t i = 0; s->extra && !yes && i < s->extra->ooo_chunks_count; i++)
-            yes = s->extra->ooo_chunks[i].mint <= b->maxt && s->extra->ooo_chunks[i].maxt >= b->mint;
-    } else {
-        yes = s->open != OPEN_NONE && s->chunk_mint <= b->maxt && s->floats.t >= b->mint;
-        for (size_t i = 0; !yes && i < s->full_count; i++)
-            yes = s->full[i].mint <= b->maxt && s->full[i].mint + (int64_t)s->full[i].span >= b->mint;
-    }
+    bool yes = b->ooo ? series_ooo_overlaps(s, b->mint, b->maxt) : series_overlaps(s, b->mint, b->maxt);
     lock_give(lock);
     return yes;
 }
@@ -108,22 +98,14 @@ static void gather(struct block_out *b)
 
 /* ---- one series ---- */
 
-static bool take_chunk(struct block_out *b, const struct encoded_chunk *c, const struct intervals *gone, struct err *err)
-{
-    if (c->maxt < b->mint || c->mint > b->maxt || intervals_contain(gone, c->mint, c->maxt))
-        return true;
-    return intervals_overlap(gone, c->mint, c->maxt) ? chunk_without(c, gone, chunk_list_add, &b->found, err)
-                                                     : chunk_list_add(&b->found, c, err);
-}
-
 static bool take_mapped(struct block_out *b, uint64_t ref, int64_t mint, int64_t maxt, const struct intervals *gone,
                         struct err *err)
 {
     struct encoded_chunk c = { .mint = mint, .maxt = maxt };
-    return mapper_read(&b->h->mapper, ref, &b->scratch, &c.encoding, &c.bytes, err) && take_chunk(b, &c, gone, err);
+    return mapper_read(&b->h->mapper, ref, &b->scratch, &c.encoding, &c.bytes, err) && head_show_chunk(&c, gone, chunk_list_add, &b->found, err);
 }
 
-static bool take_open(struct block_out *b, const struct series_view *v, const struct intervals *gone, struct err *err)
+static bool take_open(struct block_out *b, const struct series_view *v, struct err *err)
 {
     struct encoded_chunk c = { v->open_mint, v->open_maxt, v->open_encoding, v->open };
     if (!chunk_encoding_is_float(c.encoding) && (uint8_t)c.bytes.p[2] >> 6 != FLAG_GAUGE >> 6) {
@@ -132,15 +114,12 @@ static bool take_open(struct block_out *b, const struct series_view *v, const st
         copy[2] = 0;
         c.bytes.p = copy;
     }
-    return take_chunk(b, &c, gone, err);
+    return head_show_chunk(&c, &v->gone, chunk_list_add, &b->found, err);
 }
 
 static bool gather_chunks(struct block_out *b, uint32_t slot, struct err *err)
 {
-    struct series_view v;
-    if (!series_look(b->h, head_at(b->h, slot), slot, NULL, b->mint, b->maxt, &b->arena, &v))
-        return err_set(err, ERR_LIMIT, "out of memory");
-    struct intervals gone = { .v = v.gone, .n = v.gone_count };
+    const struct series_view v = series_look(b->h, head_at(b->h, slot), slot, NULL, b->mint, b->maxt, &b->arena);
     bool ok = true;
     if (b->ooo) {
         for (size_t i = 0; ok && i < v.ooo_count; i++)
@@ -148,8 +127,8 @@ static bool gather_chunks(struct block_out *b, uint32_t slot, struct err *err)
         return ok;
     }
     for (size_t i = 0; ok && i < v.full_count; i++)
-        ok = take_mapped(b, v.full[i].ref, v.full[i].mint, v.full[i].mint + (int64_t)v.full[i].span, &gone, err);
-    return ok && (v.open_encoding == CHUNK_NONE || take_open(b, &v, &gone, err));
+        ok = take_mapped(b, v.full[i].ref, v.full[i].mint, v.full[i].mint + (int64_t)v.full[i].span, &v.gone, err);
+    return ok && (v.open_encoding == CHUNK_NONE || take_open(b, &v, err));
 }
 
 static bool write_series(struct block_out *b, uint32_t slot, struct err *err)
@@ -163,27 +142,21 @@ static bool write_series(struct block_out *b, uint32_t slot, struct err *err)
     if (!gather_chunks(b, slot, err) ||
         !chunks_settle(&b->found, b->mint, b->maxt, b->ooo ? ooo_limits : (struct raw_limits){ 0 }, &b->settled, err))
         return false;
-    MEM_RESERVE(b->chunks, b->chunks_capacity, b->settled.n);
-    for (size_t i = 0; i < b->settled.n; i++) {
-        const struct encoded_chunk *c = &b->settled.v[i];
-        b->chunks[i] = (struct block_chunk){ c->mint, c->maxt, { c->encoding, c->bytes } };
-    }
     MEM_RESERVE(b->pairs, b->pairs_capacity, 2 * (size_t)s->labels_count);
     for (size_t i = 0; i < s->labels_count; i++) {
         b->pairs[2 * i] = b->numbers[s->labels[i].name];
         b->pairs[2 * i + 1] = b->numbers[s->labels[i].value];
     }
-    return block_writer_series(&b->writer, b->pairs, s->labels_count, b->chunks, b->settled.n, err);
+    return block_writer_series(&b->writer, b->pairs, s->labels_count, b->settled.v, b->settled.n, err);
 }
 
-static bool write_block(struct head *h, bool ooo, struct str parent, int64_t mint, int64_t maxt, struct block_meta *meta,
-                        bool *written, struct err *err)
+bool head_write_block(struct head *h, struct str parent, struct block_meta *meta, bool *written, struct err *err)
 {
-    struct block_out b = { .h = h, .mint = mint, .maxt = maxt - 1, .ooo = ooo };
+    struct block_out b = { .h = h, .mint = meta->mint, .maxt = meta->maxt - 1, .ooo = meta->from_out_of_order };
     struct isolation_user user;
     arena_init(&b.arena, ARENA_NO_LIMIT);
     b.found.arena = b.settled.arena = &b.arena;
-    isolation_reader_open(&h->isolation, &user, mint); /* keeps texts and files */
+    isolation_reader_open(&h->isolation, &user, b.mint); /* keeps texts and files */
     *written = false;
     gather(&b);
     bool ok = b.n == 0 || block_writer_open(&b.writer, h->fs, parent, &meta->ulid, b.texts, b.texts_count, err);
@@ -195,23 +168,10 @@ static bool write_block(struct head *h, bool ooo, struct str parent, int64_t min
     mem_free(b.slots);
     mem_free(b.texts);
     mem_free(b.numbers);
-    mem_free(b.chunks);
     mem_free(b.pairs);
     chunk_list_deinit(&b.found);
     chunk_list_deinit(&b.settled);
     buf_deinit(&b.scratch);
     arena_deinit(&b.arena);
     return ok;
-}
-
-bool head_write_block(struct head *h, struct str parent, int64_t mint, int64_t maxt, struct block_meta *meta, bool *written,
-                      struct err *err)
-{
-    return write_block(h, false, parent, mint, maxt, meta, written, err);
-}
-
-bool head_write_ooo_block(struct head *h, struct str parent, int64_t mint, int64_t maxt, struct block_meta *meta,
-                          bool *written, struct err *err)
-{
-    return write_block(h, true, parent, mint, maxt, meta, written, err);
 }

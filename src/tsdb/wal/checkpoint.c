@@ -27,10 +27,8 @@ bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *numbe
     struct str rest, name;
     struct err own = { 0 };
     uint32_t n;
-    bool ok = fs->list(fs, dir, &names, &own) || own.code == ERR_NOT_FOUND;
+    bool ok = fs->list(fs, dir, &names, &own) || own.code == ERR_NOT_FOUND || err_copy(err, &own);
     *found = false;
-    if (!ok)
-        *err = own;
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         struct fs_stat st;
         if (!checkpoint_number(name, &n))
@@ -112,18 +110,6 @@ static bool put(struct checkpoint_writer *w, struct err *err)
     return checkpoint_put(&w->out, (struct wal_item){ item.bytes, item.compression, &bounds }, err);
 }
 
-static void keep_metadata(struct checkpoint_writer *w, const struct record_metadata *m)
-{
-    struct series_metadata *copy = mem_alloc(sizeof *copy + m->m.unit.n + m->m.help.n);
-    char *text = (char *)(copy + 1);
-    *copy = (struct series_metadata){ m->m.type, str_of(text, m->m.unit.n), str_of(text + m->m.unit.n, m->m.help.n) };
-    if (m->m.unit.n)
-        memcpy(text, m->m.unit.p, m->m.unit.n);
-    if (m->m.help.n)
-        memcpy(text + m->m.unit.n, m->m.help.p, m->m.help.n);
-    mem_free(map64_put(&w->metadata, m->ref, copy));
-}
-
 static enum record_type histogram_type(const struct record_histogram *h)
 {
     if (h->h)
@@ -193,7 +179,7 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
     buf_reset(&w->bytes);
     switch (r->type) {
     case RECORD_SERIES:
-        record_series_begin(&w->bytes);
+        record_begin(&w->bytes, RECORD_SERIES);
         for (size_t i = 0; i < r->n; i++) {
             if (w->keep(w->arg, r->series[i].ref))
                 record_series_item(&w->bytes, r->series[i].ref, r->series[i].labels);
@@ -203,7 +189,7 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
         put_samples(w);
         break;
     case RECORD_TOMBSTONES:
-        record_tombstones_begin(&w->bytes);
+        record_begin(&w->bytes, RECORD_TOMBSTONES);
         for (size_t i = 0; i < r->n; i++) {
             if (r->tombstones[i].interval.maxt >= w->mint && w->keep(w->arg, r->tombstones[i].ref))
                 record_tombstone_item(&w->bytes, r->tombstones[i].ref, r->tombstones[i].interval);
@@ -218,7 +204,7 @@ static bool put_record(struct checkpoint_writer *w, struct err *err)
     case RECORD_METADATA:
         for (size_t i = 0; i < r->n; i++) {
             if (w->keep(w->arg, r->metadata[i].ref))
-                keep_metadata(w, &r->metadata[i]);
+                mem_free(map64_put(&w->metadata, r->metadata[i].ref, record_metadata_dup(&r->metadata[i].m)));
         }
         return true;
     case RECORD_UNKNOWN:
@@ -267,8 +253,6 @@ static bool put_segments(struct checkpoint_writer *w, struct fs *fs, struct str 
     struct wal_reader r;
     struct str packed;
     bool got = true;
-    if (first > last)
-        return true;
     if (!wal_reader_open(&r, fs, dir, first, last, 0, err))
         return false;
     bool ok = true;
@@ -302,7 +286,7 @@ static bool put_metadata(struct checkpoint_writer *w, struct err *err)
     const struct series_metadata *m;
     w->record.n = 0;
     buf_reset(&w->bytes);
-    record_metadata_begin(&w->bytes);
+    record_begin(&w->bytes, RECORD_METADATA);
     for (size_t i = 0; (m = map64_next(&w->metadata, &i)) != NULL;)
         record_metadata_item(&w->bytes, map64_key_at(&w->metadata, i), m);
     return put(w, err);

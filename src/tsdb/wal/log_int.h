@@ -98,7 +98,6 @@ struct wal {
     uint64_t pending_max_bytes;
     uint64_t write_bytes;
     struct wal_times times;
-    bool stalled;          /* the last write failed */
     uint32_t skip;         /* batches to go before the next try while stalled */
     struct fs_file *unsynced[8]; /* finished segments, for wal_maintain() */
     size_t unsynced_count;
@@ -108,7 +107,7 @@ struct wal {
     struct wal_sum checked;        /* by the last of `looks`; wal_find_damage() */
     uint64_t looks;
     _Atomic uint32_t current_segment;
-    _Atomic bool is_stalled;
+    _Atomic bool is_stalled; /* the last write failed; changes under the lock */
     struct wal_stats stats;
     struct err last_error;
 };

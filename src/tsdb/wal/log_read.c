@@ -33,9 +33,7 @@ bool wal_segments_there(struct fs *fs, struct str dir, struct wal_segments *out,
     *out = (struct wal_segments){ 0 };
     if (!fs->list(fs, dir, &names, &own)) {
         buf_deinit(&names);
-        if (own.code == ERR_NOT_FOUND)
-            return true;
-        return err_copy(err, &own);
+        return own.code == ERR_NOT_FOUND || err_copy(err, &own);
     }
     for (rest = buf_view(&names); names_next(&rest, &name);) {
         if (!name_number(name, &number))
@@ -69,23 +67,30 @@ void wal_segments_deinit(struct wal_segments *s)
 
 /* ---- reading ---- */
 
+/* r->file stays NULL behind the last one. */
+static bool next_segment(struct wal_reader *r, uint64_t offset, struct err *err)
+{
+    if (r->file)
+        r->fs->close(r->fs, r->file);
+    r->file = NULL;
+    if (r->next_segment > r->last_segment)
+        return true;
+    uint32_t number = r->next_segment++;
+    if (!r->fs->open(r->fs, WAL_SEGMENT_PATH(r->dir, number), FS_READ, &r->file, err))
+        return err_wrap(err, "open WAL segment: %u", number);
+    r->segment = number;
+    r->offset = r->record_end = offset;
+    wal_reader_refresh(r);
+    return true;
+}
+
 bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first, uint32_t last, uint64_t offset,
                      struct err *err)
 {
-    *r = (struct wal_reader){ .fs = fs, .dir = dir, .next_segment = first, .last_segment = last, .offset = offset };
+    *r = (struct wal_reader){ .fs = fs, .dir = dir, .next_segment = first, .last_segment = last };
+    if (!next_segment(r, offset, err))
+        return false;
     r->page = mem_alloc(WAL_READ_BYTES + WAL_PAGE_BYTES);
-    if (first > last)
-        return true;
-    struct str path = WAL_SEGMENT_PATH(dir, first);
-    struct err own = { 0 };
-    if (!fs->open(fs, path, FS_READ, &r->file, &own)) {
-        wal_reader_close(r);
-        *err = own;
-        return err_wrap(err, "open WAL segment: %u", first);
-    }
-    r->segment = first;
-    r->next_segment = first + 1;
-    r->record_end = offset;
     return true;
 }
 
@@ -112,7 +117,7 @@ void wal_reader_refresh(struct wal_reader *r)
 static bool peek(struct wal_reader *r, size_t n, const uint8_t **p, size_t *have, struct err *err)
 {
     uint64_t end = r->buffer_at + r->buffer_n;
-    if (r->offset < r->buffer_at || (r->offset + n > end && !r->file_ended)) {
+    if (r->offset + n > end && !r->file_ended) {
         size_t got = 0;
         if (!r->fs->read(r->fs, r->file, r->offset, r->page, WAL_READ_BYTES, &got, err))
             return false;
@@ -137,25 +142,6 @@ static bool corrupt(struct wal_reader *r, struct err *err, const char *fmt, ...)
     va_end(ap);
     return err_wrap(err, "corruption in segment %s at %llu", WAL_SEGMENT_PATH(r->dir, r->segment).p,
                     (unsigned long long)r->offset);
-}
-
-static bool next_segment(struct wal_reader *r, bool *more, struct err *err)
-{
-    r->fs->close(r->fs, r->file);
-    r->file = NULL;
-    *more = r->next_segment <= r->last_segment;
-    if (!*more)
-        return true;
-    uint32_t number = r->next_segment++;
-    if (!r->fs->open(r->fs, WAL_SEGMENT_PATH(r->dir, number), FS_READ, &r->file, err))
-        return err_wrap(err, "open WAL segment: %u", number);
-    r->segment = number;
-    r->offset = 0;
-    r->record_end = 0;
-    r->buffer_at = 0;
-    r->buffer_n = 0;
-    r->file_ended = false;
-    return true;
 }
 
 /* The rest of the page must be zero; moves to the next page. */
@@ -256,10 +242,9 @@ bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got,
         if (!peek(r, 1, &p, &have, err))
             return false;
         if (have == 0) { /* end of the segment */
-            bool more;
             if (r->in_record)
                 return corrupt(r, err, "last record is torn");
-            if (!next_segment(r, &more, err))
+            if (!next_segment(r, 0, err))
                 return false;
             continue;
         }

@@ -26,9 +26,7 @@
 static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 {
     struct fs_file *f;
-    bool ok = w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number),
-                          FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err);
-    if (!ok)
+    if (!w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err))
         return false;
     w->file = f;
     w->segment = number;
@@ -96,7 +94,6 @@ static void stall(struct wal *w, const struct err *why)
 {
     atomic_fetch_add_explicit(&w->stats.failed_writes, 1, memory_order_relaxed);
     w->last_error = *why;
-    w->stalled = true;
     w->skip = w->pending.n >> 20 < SKIP ? (uint32_t)(w->pending.n >> 20) : SKIP;
     atomic_store_explicit(&w->is_stalled, true, memory_order_relaxed);
 }
@@ -118,7 +115,6 @@ static bool flush(struct wal *w)
         buf_deinit(&w->pending);
     else
         buf_reset(&w->pending);
-    w->stalled = false;
     atomic_store_explicit(&w->is_stalled, false, memory_order_relaxed);
     return true;
 }
@@ -236,16 +232,16 @@ bool wal_log(struct wal *w, const struct wal_item *items, size_t n, struct err *
     for (size_t i = 0; i < n; i++)
         total += items[i].bytes.n + WAL_FRAGMENT_HEADER;
     lock_take(&w->lock);
-    bool ok = !w->stalled || w->pending.n + total <= w->pending_max_bytes || flush(w);
+    bool ok = !w->is_stalled || w->pending.n + total <= w->pending_max_bytes || flush(w);
     if (ok) {
         for (size_t i = 0; i < n; i++) {
             struct err why = { 0 };
-            if (!w->stalled && end_of(w) > 0 && !fits(w, items[i].bytes.n) && !cut(w, &why))
+            if (!w->is_stalled && end_of(w) > 0 && !fits(w, items[i].bytes.n) && !cut(w, &why))
                 stall(w, &why);
             frame(w, &items[i]);
         }
         atomic_fetch_add_explicit(&w->stats.records, n, memory_order_relaxed);
-        if (w->stalled ? w->skip-- == 0 : w->pending.n >= w->write_bytes)
+        if (w->is_stalled ? w->skip-- == 0 : w->pending.n >= w->write_bytes)
             flush(w);
     } else {
         err_set(err, ERR_LIMIT, "write to WAL: %s", w->last_error.text);
@@ -273,8 +269,7 @@ static bool sync_left(struct wal *w, struct err *err)
             ok = w->fs->sync(w->fs, f, err);
             w->fs->close(w->fs, f);
         } else if (own.code != ERR_NOT_FOUND) { /* a checkpoint may have replaced it */
-            *err = own;
-            ok = false;
+            ok = err_copy(err, &own);
         }
         w->left_first += ok;
     }
@@ -284,9 +279,7 @@ static bool sync_left(struct wal *w, struct err *err)
 bool wal_flush(struct wal *w, struct err *err)
 {
     lock_take(&w->lock);
-    bool ok = flush(w);
-    if (!ok)
-        *err = w->last_error;
+    bool ok = flush(w) || err_copy(err, &w->last_error);
     lock_give(&w->lock);
     return ok;
 }

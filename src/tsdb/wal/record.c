@@ -28,12 +28,20 @@ void record_deinit(struct record *r)
     mem_free(r->exemplars);
     mem_free(r->markers);
     mem_free(r->metadata);
-    if (r->arena_ready)
-        arena_deinit(&r->arena);
+    arena_deinit(&r->arena);
     *r = (struct record){ 0 };
 }
 
 /* ---- pieces ---- */
+
+/* R2, of things that take at least so many bytes each. */
+static size_t take_count(struct cursor *c, size_t each_bytes)
+{
+    uint64_t count = take_uvarint(c);
+    if (count > cursor_left(c) / each_bytes)
+        cursor_fail(c);
+    return c->bad ? 0 : (size_t)count;
+}
 
 void record_put_labels(struct buf *b, struct labels ls)
 {
@@ -46,17 +54,13 @@ void record_put_labels(struct buf *b, struct labels ls)
 
 bool record_take_labels(struct cursor *c, struct arena *a, struct labels *out)
 {
-    uint64_t n = take_uvarint(c);
-    if (n > cursor_left(c) / 2) {
-        cursor_fail(c);
-        return false;
-    }
-    struct label *v = arena_alloc_array(a, (size_t)n + 1, sizeof *v);
-    for (uint64_t i = 0; i < n; i++) {
+    const size_t n = take_count(c, 2);
+    struct label *v = arena_alloc_array(a, n, sizeof *v);
+    for (size_t i = 0; i < n; i++) {
         v[i].name = take_str(c);
         v[i].value = take_str(c);
     }
-    *out = (struct labels){ v, (size_t)n };
+    *out = (struct labels){ v, n };
     return !c->bad;
 }
 
@@ -131,11 +135,8 @@ void record_put_histogram(struct buf *b, const struct int_histogram *h, const st
 
 static const struct histogram_span *take_spans(struct cursor *c, struct arena *a, size_t *n)
 {
-    uint64_t count = take_uvarint(c);
-    if (count > cursor_left(c) / 2)
-        cursor_fail(c);
-    *n = c->bad ? 0 : (size_t)count;
-    struct histogram_span *s = arena_alloc_array(a, *n + 1, sizeof *s);
+    *n = take_count(c, 2);
+    struct histogram_span *s = arena_alloc_array(a, *n, sizeof *s);
     for (size_t i = 0; i < *n; i++) {
         int64_t offset = take_varint(c);
         uint64_t length = take_uvarint(c);
@@ -148,11 +149,8 @@ static const struct histogram_span *take_spans(struct cursor *c, struct arena *a
 
 static int64_t *take_deltas(struct cursor *c, struct arena *a, size_t *n)
 {
-    uint64_t count = take_uvarint(c);
-    if (count > cursor_left(c))
-        cursor_fail(c);
-    *n = c->bad ? 0 : (size_t)count;
-    int64_t *v = arena_alloc_array(a, *n + 1, sizeof *v);
+    *n = take_count(c, 1);
+    int64_t *v = arena_alloc_array(a, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = take_varint(c);
     return v;
@@ -165,11 +163,8 @@ static double take_f64(struct cursor *c)
 
 static double *take_f64s(struct cursor *c, struct arena *a, size_t *n)
 {
-    uint64_t count = take_uvarint(c);
-    if (count > cursor_left(c) / 8)
-        cursor_fail(c);
-    *n = c->bad ? 0 : (size_t)count;
-    double *v = arena_alloc_array(a, *n + 1, sizeof *v);
+    *n = take_count(c, 8);
+    double *v = arena_alloc_array(a, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = take_f64(c);
     return v;
@@ -257,27 +252,29 @@ static void decode_samples(struct record *r, struct cursor *c)
     r->n = (size_t)(s - r->samples);
 }
 
+struct place_v2 {
+    bool follows; /* another item */
+    uint64_t ref;
+    int64_t t0, t;
+};
+
+/* References are differences to the one before, times to the first. Start timestamps are dropped. */
+static void take_place_v2(struct cursor *c, struct place_v2 *p)
+{
+    p->ref += (uint64_t)take_varint(c);
+    p->t = (int64_t)((uint64_t)p->t0 + (uint64_t)take_varint(c));
+    if (!p->follows || get_u8(c) == 2)
+        take_varint(c);
+    p->t0 = p->follows ? p->t0 : p->t;
+    p->follows = true;
+}
+
 static void decode_samples_v2(struct record *r, struct cursor *c)
 {
-    uint64_t ref = 0;
-    int64_t t0 = 0;
-    while (cursor_more(c)) {
+    for (struct place_v2 p = { 0 }; cursor_more(c); r->n++) {
+        take_place_v2(c, &p);
         r->samples = room(r, SLOT_SAMPLES, r->samples, sizeof *r->samples);
-        struct record_sample *s = &r->samples[r->n];
-        if (r->n == 0) {
-            ref = (uint64_t)take_varint(c);
-            t0 = take_varint(c);
-            take_varint(c); /* start timestamp */
-            s->t = t0;
-        } else {
-            ref += (uint64_t)take_varint(c);
-            s->t = (int64_t)((uint64_t)t0 + (uint64_t)take_varint(c));
-            if (get_u8(c) == 2)
-                take_varint(c);
-        }
-        s->ref = ref;
-        s->v = take_be64(c);
-        r->n += !c->bad;
+        r->samples[r->n] = (struct record_sample){ p.ref, p.t, take_be64(c) };
     }
 }
 
@@ -298,10 +295,8 @@ static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int
     if (c->bad)
         return;
     int32_t schema = is_float ? s->fh->schema : s->h->schema;
-    if (!schema_known(schema)) {
-        r->skipped++;
+    if (!schema_known(schema))
         return;
-    }
     if (schema > HISTOGRAM_SCHEMA_MAX && is_float)
         float_histogram_reduce(&r->arena, s->fh, HISTOGRAM_SCHEMA_MAX);
     else if (schema > HISTOGRAM_SCHEMA_MAX)
@@ -323,20 +318,9 @@ static void decode_histograms(struct record *r, struct cursor *c, bool is_float)
 
 static void decode_histograms_v2(struct record *r, struct cursor *c, bool is_float)
 {
-    uint64_t ref = 0;
-    int64_t t0 = 0, t;
-    for (bool first = true; cursor_more(c); first = false) {
-        if (first) {
-            ref = (uint64_t)take_varint(c);
-            t = t0 = take_varint(c);
-            take_varint(c);
-        } else {
-            ref += (uint64_t)take_varint(c);
-            t = (int64_t)((uint64_t)t0 + (uint64_t)take_varint(c));
-            if (get_u8(c) == 2)
-                take_varint(c);
-        }
-        push_histogram(r, c, ref, t, is_float);
+    for (struct place_v2 p = { 0 }; cursor_more(c);) {
+        take_place_v2(c, &p);
+        push_histogram(r, c, p.ref, p.t, is_float);
     }
 }
 
@@ -404,11 +388,8 @@ static void decode_metadata(struct record *r, struct cursor *c)
 bool record_decode(struct record *r, struct str bytes, struct err *err)
 {
     r->n = 0;
-    r->skipped = 0;
-    if (!r->arena_ready) {
+    if (r->arena.limit_bytes == 0) /* the first record */
         arena_init(&r->arena, ARENA_NO_LIMIT);
-        r->arena_ready = true;
-    }
     arena_reset(&r->arena);
     r->type = RECORD_UNKNOWN;
     if (bytes.n == 0)
@@ -481,9 +462,9 @@ bool record_has_times(uint8_t type)
 
 /* ---- encoding ---- */
 
-void record_series_begin(struct buf *b)
+void record_begin(struct buf *b, enum record_type type)
 {
-    buf_byte(b, RECORD_SERIES);
+    buf_byte(b, (char)type);
 }
 
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls)
@@ -519,21 +500,11 @@ void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref
     record_put_labels(b, e->labels);
 }
 
-void record_tombstones_begin(struct buf *b)
-{
-    buf_byte(b, RECORD_TOMBSTONES);
-}
-
 void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i)
 {
     buf_be64(b, ref);
     buf_varint(b, i.mint);
     buf_varint(b, i.maxt);
-}
-
-void record_metadata_begin(struct buf *b)
-{
-    buf_byte(b, RECORD_METADATA);
 }
 
 void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m)
@@ -547,9 +518,16 @@ void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metad
     buf_uvarint_str(b, m->help);
 }
 
-void record_markers_begin(struct buf *b)
+struct series_metadata *record_metadata_dup(const struct series_metadata *m)
 {
-    buf_byte(b, RECORD_MMAP_MARKERS);
+    struct series_metadata *copy = mem_alloc(sizeof *copy + m->unit.n + m->help.n);
+    char *text = (char *)(copy + 1);
+    *copy = (struct series_metadata){ m->type, str_of(text, m->unit.n), str_of(text + m->unit.n, m->help.n) };
+    if (m->unit.n)
+        memcpy(text, m->unit.p, m->unit.n);
+    if (m->help.n)
+        memcpy(text + m->unit.n, m->help.p, m->help.n);
+    return copy;
 }
 
 void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref)

@@ -68,11 +68,10 @@ struct record {
     struct record_marker *markers;
     struct record_metadata *metadata;
     size_t capacity[8];
-    size_t skipped; /* histograms of unknown schema */
     struct arena arena; /* labels and histograms of this record */
-    bool arena_ready;
 };
-/* ERR_CORRUPT: the body does not fit its type. Unknown types are no error (type RECORD_UNKNOWN). */
+/* ERR_CORRUPT: the body does not fit its type. Unknown types are no error (type RECORD_UNKNOWN); histograms of
+ * unknown schemas are left out. */
 MUST_CHECK bool record_decode(struct record *r, struct str bytes, struct err *err);
 /* Of the samples, histograms and exemplars in it. */
 struct wal_bounds record_bounds(const struct record *r);
@@ -82,7 +81,8 @@ void record_deinit(struct record *r);
 
 /* ---- encoding: begin, then items ---- */
 
-void record_series_begin(struct buf *b);
+/* Of the types whose items have no times; the others begin with record_samples_begin(). */
+void record_begin(struct buf *b, enum record_type type);
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls);
 /* ref0 and t0 are those of the first item of the batch. */
 void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0);
@@ -101,12 +101,11 @@ static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, 
 void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t,
                            const struct int_histogram *h, const struct float_histogram *fh);
 void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, const struct exemplar *e);
-void record_tombstones_begin(struct buf *b);
 void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i);
-void record_metadata_begin(struct buf *b);
 void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m);
-void record_markers_begin(struct buf *b);
 void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref);
+
+struct series_metadata *record_metadata_dup(const struct series_metadata *m); /* one heap block with its texts */
 
 /* Bodies that chunk snapshots use, too. */
 void record_put_labels(struct buf *b, struct labels ls);

@@ -19,10 +19,8 @@ void wal_times_note(struct wal_times *t, uint32_t segment, uint64_t at, struct w
     }
     struct wal_stretch *last = &t->v[t->n - 1];
     ASSERT(last->segment == segment && last->number == number);
-    if (bounds.mint <= bounds.maxt) {
-        wal_bounds_add(&last->bounds, bounds.mint);
-        wal_bounds_add(&last->bounds, bounds.maxt);
-    }
+    if (bounds.mint <= bounds.maxt)
+        wal_bounds_join(&last->bounds, bounds);
 }
 
 struct wal_bounds wal_times_get(const struct wal_times *t, uint32_t segment, uint64_t at)

@@ -22,6 +22,11 @@ static inline void wal_bounds_add(struct wal_bounds *b, int64_t t)
     b->mint = t < b->mint ? t : b->mint;
     b->maxt = t > b->maxt ? t : b->maxt;
 }
+static inline void wal_bounds_join(struct wal_bounds *b, struct wal_bounds more)
+{
+    b->mint = more.mint < b->mint ? more.mint : b->mint;
+    b->maxt = more.maxt > b->maxt ? more.maxt : b->maxt;
+}
 
 struct wal_stretch {
     uint32_t segment, number;

@@ -527,7 +527,7 @@ static void check_memory(struct head *h)
     assert_int_equal(h->series_count, live);
     assert_int_equal(h->index.all.n, live);
     assert_int_equal(h->index.table_count, live);
-    assert_true(symbols > 0 || h->index.text_bytes == 0);
+    assert_true(symbols > 0 || symtab_count(h->index.symbols) == 0);
 }
 
 static void check_free(struct rwlock *l)

@@ -180,12 +180,11 @@ static inline bool write_block(struct block_meta *meta, const char *text, bool *
             while (next_piece(&pair, '=', &one))
                 numbers[k++] = (uint32_t)str_index(symbols, n, one);
         struct chunk_list l = chunks_of(series);
-        struct block_chunk *v = arena_alloc_array(&w.arena, l.n, sizeof *v);
         for (size_t i = 0; i < l.n; i++) {
             const struct str parts[] = { l.v[i].bytes, { arena_alloc(&w.arena, w.padding_bytes), w.padding_bytes } };
-            v[i] = (struct block_chunk){ l.v[i].mint, l.v[i].maxt, { l.v[i].encoding, arena_concat(&w.arena, parts, 2) } };
+            l.v[i].bytes = arena_concat(&w.arena, parts, 2);
         }
-        ok = block_writer_series(&x, numbers, k / 2, v, l.n, &w.err);
+        ok = block_writer_series(&x, numbers, k / 2, l.v, l.n, &w.err);
         chunk_list_deinit(&l);
     }
     if (ok)

@@ -26,7 +26,7 @@ static struct histogram_chunk chunk_of(enum kind kind, const char *samples)
             histogram_chunk_start(&c, &s, histogram_chunk_first_flag(NULL, &s));
         else if (!histogram_chunk_append(&c, &s, &flag))
             fail_msg("does not join: %s", samples);
-        assert_true(c.mint == 100 && c.t == t);
+        assert_true(c.t == t);
     }
     return c;
 }

@@ -82,14 +82,13 @@ static void a_file_has_the_bytes_of_its_format(void **state)
     tombstones_add(&t, 7, (struct interval){ -1, 1 });
     tombstones_add(&t, 8, (struct interval){ 1, 0 });
     assert_null(tombstones_get(&t, 8));
-    struct tombstones *clone = tombstones_clone(&t);
+    struct tombstones clone = tombstones_clone(&t);
     tombstones_deinit(&t);
-    assert_true(tombstones_write(w.fs, STR("."), clone, &w.err));
+    assert_true(tombstones_write(w.fs, STR("."), &clone, &w.err));
     assert_bytes(file(STR("tombstones")), file_of("07 01 02  07 06 06"));
     w.calls_to_fault = 1;
-    assert_refused(tombstones_write(w.fs, STR("."), clone, &w.err), ERR_IO, "fault");
-    tombstones_deinit(clone);
-    mem_free(clone);
+    assert_refused(tombstones_write(w.fs, STR("."), &clone, &w.err), ERR_IO, "fault");
+    tombstones_deinit(&clone);
 }
 
 static void no_file_is_no_tombstone_and_a_damaged_one_is_named(void **state)

@@ -127,7 +127,7 @@ static void windows_of_aggregates_are_neither_floats_nor_histograms(void **state
 {
     (void)state;
     struct block_meta meta = { .ulid = ulid_of('A') };
-    const struct block_chunk c = { 1, 2, { CHUNK_AGGR, bytes_of("02 01 0001 00 00 00 00") } };
+    const struct encoded_chunk c = { 1, 2, CHUNK_AGGR, bytes_of("02 01 0001 00 00 00 00") };
     struct block_writer x;
     bool written;
     assert_true(block_writer_open(&x, w.fs, STR("."), &meta.ulid, symbols, 4, &w.err));

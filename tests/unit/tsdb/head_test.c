@@ -348,7 +348,7 @@ static void log_marker(struct wal *w, uint64_t chunk_ref)
 {
     struct buf b = { 0 };
     struct err err = { 0 };
-    record_markers_begin(&b);
+    record_begin(&b, RECORD_MMAP_MARKERS);
     record_marker_item(&b, 1, chunk_ref);
     struct wal_item item = { buf_view(&b), WAL_PLAIN, NULL };
     assert_true(wal_log(w, &item, 1, &err));

@@ -357,7 +357,7 @@ static void records_decode_to_what_was_encoded(void **state)
     struct record r = { 0 };
     struct label l[] = { { STR("__name__"), STR("x") }, { STR("le"), STR("0.5") } };
     struct labels ls = { l, 2 };
-    record_series_begin(&b);
+    record_begin(&b, RECORD_SERIES);
     record_series_item(&b, 7, ls);
     record_series_item(&b, 9, (struct labels){ l, 1 });
     assert_true(record_decode(&r, buf_view(&b), &err));
@@ -393,7 +393,7 @@ static void cut_records_are_corrupt_and_unknown_ones_are_skipped(void **state)
     struct buf b = { 0 };
     struct record r = { 0 };
     struct label l[] = { { STR("__name__"), STR("x") } };
-    record_series_begin(&b);
+    record_begin(&b, RECORD_SERIES);
     record_series_item(&b, 7, (struct labels){ l, 1 });
     for (size_t n = 2; n < b.n; n++) {
         struct err err = { 0 };
@@ -428,11 +428,11 @@ static void checkpoint_keeps_live_series_and_late_samples(void **state)
     for (uint64_t ref = 1; ref <= 4; ref++) {
         struct label l[] = { { STR("__name__"), STR("x") }, { STR("i"), str_of("1234" + ref - 1, 1) } };
         buf_reset(&b);
-        record_series_begin(&b);
+        record_begin(&b, RECORD_SERIES);
         record_series_item(&b, ref, (struct labels){ l, 2 });
         put(&w, buf_view(&b), WAL_SNAPPY);
         buf_reset(&b);
-        record_metadata_begin(&b);
+        record_begin(&b, RECORD_METADATA);
         record_metadata_item(&b, ref, &(struct series_metadata){ SERIES_COUNTER, STR("s"), STR("help") });
         put(&w, buf_view(&b), WAL_PLAIN);
         buf_reset(&b);

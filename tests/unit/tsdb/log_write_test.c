@@ -125,7 +125,7 @@ static void what_waits_is_bounded_to_the_byte_and_the_disk_is_asked_before_a_ref
     assert_false(wal_cut(&w, &err));
     assert_string_equal(err.text, "write: input/output error");
     assert_true(w.stats.failed_writes == 6 && w.stats.records == 2);
-    assert_true(put(100) && !w.is_stalled && !w.stalled);
+    assert_true(put(100) && !w.is_stalled);
     assert_place(wal_written, 0, PAGE + 107);
 }
 

@@ -127,7 +127,7 @@ static void give_file(const char *path, const char *hex)
 
 static void note(void *arg, const struct mapped_chunk *c)
 {
-    buf_printf(arg, "%d[%d,%d] at %llx: %u of %u%s; ", (int)c->series_ref, (int)c->mint, (int)c->maxt, (unsigned long long)c->ref, c->samples,
+    buf_printf(arg, "%d[%d,%d] at %llx: of %u%s; ", (int)c->series_ref, (int)c->mint, (int)c->maxt, (unsigned long long)c->ref,
                c->encoding, c->out_of_order ? ", late" : "");
 }
 
@@ -152,9 +152,9 @@ static void a_walk_ends_at_zeros_and_names_what_is_damaged(void **state)
     static const char *const cases[][3] = {
         { HEADER, "", "" },
         { HEADER "00", "", "" },
-        { HEADER PLACE "01 04 01027878 #", "7[10,20] at 200000008: 258 of 1; ", "" },
-        { HEADER PLACE "82 04 00027878 #" PLACE "03 04 00017878 # 0000", "7[10,20] at 200000008: 2 of 2, late; 7[10,20] at 20000002a: 1 of 3; ", "" },
-        { HEADER PLACE "01 02 0002 #" ZEROS ZEROS, "7[10,20] at 200000008: 2 of 1; ", "" },
+        { HEADER PLACE "01 04 01027878 #", "7[10,20] at 200000008: of 1; ", "" },
+        { HEADER PLACE "82 04 00027878 #" PLACE "03 04 00017878 # 0000", "7[10,20] at 200000008: of 2, late; 7[10,20] at 20000002a: of 3; ", "" },
+        { HEADER PLACE "01 02 0002 #" ZEROS ZEROS, "7[10,20] at 200000008: of 1; ", "" },
         { HEADER "01", "", "head chunk file has some unread data" },
         { HEADER CHUNK "#", "", "head chunk file has some unread data" },
         { HEADER ZEROS "01 04 00027878 #", "", "head chunk file has some unread data" },

@@ -24,7 +24,7 @@ static int setup(void **state)
 {
     (void)state;
     memset(series, 0, sizeof series);
-    memindex_init(&ix, NULL);
+    memindex_init(&ix);
     return 0;
 }
 
@@ -121,8 +121,6 @@ static void a_page_of_ids_goes_with_its_last_series_unless_it_is_being_filled(vo
     assert_true(!ix.pages[0] && ix.pages[1] && !ix.pages[39]);
     drop(1);
     assert_null(ix.pages[1]);
-    ix.next_id = UINT32_MAX;
-    assert_int_equal(memindex_add(&ix, 3, 3, NULL, 0), UINT32_MAX);
 }
 
 static void a_list_doubles_then_grows_by_a_quarter_and_shrinks_when_three_are_empty(void **state)
@@ -172,14 +170,15 @@ static void values_and_names_go_with_their_last_series_sorted_or_not(void **stat
     for (size_t i = 0; i < ARRAY_LEN(gone); i++)
         drop(gone[i]);
     memindex_sweep(&ix);
-    assert_true(ix.names.count == 1 && ix.entries.count == 4 && ix.text_bytes == 9);
+    assert_true(ix.names.count == 1 && ix.entries.count == 4);
+    const size_t symbols = symtab_count(ix.symbols);
     assert_values("n", "cdef");
     assert_values("x", "");
     assert_values("unknown", "");
     assert_true(!memindex_entry(&ix, STR("n"), STR("b")) && !memindex_entry(&ix, STR("n"), STR("z")) && !memindex_entry(&ix, STR("z"), STR("d")));
     for (size_t i = 0; i < ARRAY_LEN(gone); i++)
         memindex_release_symbols(&ix, series[gone[i]].pairs, 1);
-    assert_int_equal(ix.text_bytes, 5);
+    assert_int_equal(symtab_count(ix.symbols), symbols - 4);
 }
 
 static void the_pairs_of_the_series_before_are_a_short_cut_only_while_they_are_there(void **state)

@@ -134,7 +134,6 @@ static const char *const values[] = { "", "x", "y", "xy", "yx", "x\ny" };
 static const char *const texts[] = { "", "x", "x|y", ".*", ".+", "x.*", "|x", "[xy]", "(x|xy)", "y.+", "x*", ".*y", "z" };
 
 struct table {
-    struct pool pool;
     struct memindex ix;
     struct label labels[SERIES][4];
     struct labels sets[SERIES];
@@ -143,8 +142,7 @@ struct table {
 
 static void table_init(struct table *t, struct rng *r)
 {
-    pool_init(&t->pool);
-    memindex_init(&t->ix, &t->pool);
+    memindex_init(&t->ix);
     for (uint32_t i = 0; i < SERIES; i++) {
         size_t n = 0;
         t->labels[i][n++] = (struct label){ STR("__name__"), STR("m") };
@@ -159,7 +157,6 @@ static void table_init(struct table *t, struct rng *r)
 static void table_deinit(struct table *t)
 {
     memindex_deinit(&t->ix);
-    pool_deinit(&t->pool);
 }
 
 static void random_matchers(struct rng *r, struct matcher *v, size_t n)
@@ -245,7 +242,6 @@ static void removed_series_leave_no_trace(void **state)
     memindex_sweep(&t.ix);
     assert_int_equal(symtab_count(t.ix.symbols), 0);
     assert_int_equal(t.ix.entries.count, 0);
-    assert_int_equal(t.ix.text_bytes, 0);
     memindex_values(&t.ix, STR("a"), &n);
     assert_int_equal(n, 0);
     memindex_values_done(&t.ix);
@@ -256,12 +252,10 @@ static void removed_series_leave_no_trace(void **state)
 static void values_stay_sorted_while_they_grow(void **state)
 {
     (void)state;
-    struct pool pool;
     struct memindex ix;
     struct rng r;
     char text[16];
-    pool_init(&pool);
-    memindex_init(&ix, &pool);
+    memindex_init(&ix);
     rng_seed(&r, 3);
     for (uint32_t i = 0; i < 2000; i++) {
         snprintf(text, sizeof text, "%llu", (unsigned long long)rng_below(&r, 100000));
@@ -278,7 +272,6 @@ static void values_stay_sorted_while_they_grow(void **state)
         }
     }
     memindex_deinit(&ix);
-    pool_deinit(&pool);
 }
 
 int main(void)

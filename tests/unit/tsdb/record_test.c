@@ -91,8 +91,6 @@ static void describe(struct record *r, struct str bytes, struct buf *out)
             write_item(out, r, i);
         if (b.mint <= b.maxt)
             buf_printf(out, " in [%d,%d]", (int)b.mint, (int)b.maxt);
-        if (r->skipped)
-            buf_printf(out, ", %zu skipped", r->skipped);
     } else {
         assert_true(err.code == ERR_CORRUPT && r->n == 0 && r->type == RECORD_UNKNOWN);
         assert_string_equal(err.text, arena_printf(&r->arena, "decode record of type %d: invalid size", bytes.p[0]).p);
@@ -121,12 +119,10 @@ static void encode_item(struct buf *b, const struct record *r, size_t i)
 
 static void encode(struct buf *b, const struct record *r, uint8_t type)
 {
-    static void (*const begin[])(struct buf *b) = { [RECORD_SERIES] = record_series_begin, [RECORD_TOMBSTONES] = record_tombstones_begin,
-                                                    [RECORD_MMAP_MARKERS] = record_markers_begin, [RECORD_METADATA] = record_metadata_begin };
     if (record_has_times(type))
         record_samples_begin(b, (enum record_type)type, 5, 100);
     else
-        begin[type](b);
+        record_begin(b, (enum record_type)type);
     for (size_t i = 0; i < r->n; i++)
         encode_item(b, r, i);
     assert_int_equal(b->p[b->n], 0);
@@ -163,7 +159,7 @@ static const struct known only_read[] = {
     { "07" FIRST "00 00 04 12" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]", 2 },
     { "08" FIRST "00 00 00 12" FLOAT, "8: 5@100=f0/8 zero 0:0 of 2, sum 3 +(2,1)2 - in [100,100]", 2 },
     { "07" FIRST "00 00 00 68" INT, "7: 5@100=h0/8 zero 0:0 of 2, sum 3 +(1,1)2 - in [100,100]", 2 },
-    { "07" FIRST "00 00 00 6a" INT "00 00 00 09" INT "00 00 00 8080808020" INT "00 00 00 ffffffff1f" INT, "7:, 4 skipped", 5 },
+    { "07" FIRST "00 00 00 6a" INT "00 00 00 09" INT "00 00 00 8080808020" INT "00 00 00 ffffffff1f" INT, "7:", 5 },
     /* Fields in any order, unknown ones too; a type that is unknown. */
     { "06 01 08 03 0448454c50 0168 0178 0179 04554e4954 0175  02 02 00", "6: 1@0/u/h 2@2//", 2 },
     /* Spans as large as they may be; buckets up to the last byte. */
