@@ -48,6 +48,7 @@ struct merge {
 /* Its current symbol is the next of the merged ones. */
 static bool pass_symbol(const struct merge *m, struct source *s, struct err *err)
 {
+    ASSERT(s->symbols_merged < s->block->index.symbols_count);
     const struct str passed = s->symbol;
     if (s->numbers)
         s->numbers[s->symbols_merged] = u32_from_size(m->texts_count);
@@ -78,6 +79,7 @@ static bool merge_symbols(struct merge *m, struct err *err)
         for (struct source *s = m->v; s < m->v + m->n; s++)
             if (s->symbol.p && str_eq(s->symbol, least) && !pass_symbol(m, s, err))
                 return false;
+        ASSERT(m->texts_count < total); /* C1: each is at least one block's */
         m->texts[m->texts_count++] = least;
     }
 }
@@ -163,6 +165,7 @@ static bool open_sources(struct merge *m, struct err *err)
 
 static bool take_chunks(struct merge *m, struct source *s, struct err *err)
 {
+    ASSERT(s->more);
     const struct intervals *gone = tombstones_get(&s->tombstones->t, s->all->at);
     const size_t before = m->found.n;
     for (size_t i = 0; i < s->series.chunks_count; i++) {

@@ -41,6 +41,7 @@ bool file_out_open(struct file_out *o, struct fs *fs, struct str path, struct er
 
 static void file_out_flush(struct file_out *o)
 {
+    ASSERT(o->file != NULL);
     if (o->pending.n && o->err.code == ERR_NONE && o->fs->write(o->fs, o->file, o->at, o->pending.p, o->pending.n, &o->err))
         o->at += o->pending.n;
     buf_reset(&o->pending);

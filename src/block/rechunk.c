@@ -88,6 +88,7 @@ void raw_forget_hint(struct raw_sample *s, struct arena *a)
 
 void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct arena *a, struct raw_samples *out)
 {
+    ASSERT(out != x && out != y);
     size_t i = 0, j = 0;
     int last = -1;
     out->n = 0;
@@ -124,6 +125,7 @@ static bool encoder_flush(struct encoder *e, struct err *err)
     struct encoded_chunk c = { .mint = e->mint, .maxt = e->maxt, .encoding = e->encoding };
     if (e->encoding == CHUNK_NONE)
         return true;
+    ASSERT(e->mint <= e->maxt);
     if (e->encoding == CHUNK_XOR)
         c.bytes = xor_chunk_view(&e->floats);
     else
@@ -134,6 +136,7 @@ static bool encoder_flush(struct encoder *e, struct err *err)
 
 static bool is_full(const struct encoder *e)
 {
+    ASSERT(e->encoding != CHUNK_NONE);
     size_t n = e->encoding == CHUNK_XOR ? e->floats.state.n : e->histogram.n;
     if (n == XOR_SAMPLES_MAX || (e->limits.samples && n >= e->limits.samples))
         return true;
@@ -243,6 +246,7 @@ static bool same_chunk(const struct encoded_chunk *a, const struct encoded_chunk
 static bool settle_run(raw_merger *merge, const struct chunk_list *in, size_t from, size_t to, int64_t mint, int64_t maxt,
                        struct raw_limits limits, struct chunk_list *out, struct err *err)
 {
+    ASSERT(from < to && to <= in->n);
     struct raw_samples all = { 0 }, one = { 0 }, merged = { 0 };
     bool ok = true;
     for (size_t i = from; ok && i < to; i++) {
@@ -271,6 +275,7 @@ bool chunks_settle(struct chunk_list *in, int64_t mint, int64_t maxt, struct raw
 bool chunks_settle_with(raw_merger *merge, struct chunk_list *in, int64_t mint, int64_t maxt, struct raw_limits limits,
                         struct chunk_list *out, struct err *err)
 {
+    ASSERT(in != out);
     size_t n = 0;
     sort_chunks(in);
     for (size_t i = 0; i < in->n; i++) {

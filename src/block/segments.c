@@ -166,6 +166,7 @@ bool segments_write(struct segments_writer *w, const struct chunk_bytes *chunks,
         if (file_out_size(&w->out) > SEGMENT_HEADER_BYTES &&
             file_out_size(&w->out) + room_for(&chunks[i]) > w->limit_bytes && !cut(w, err))
             return false;
+        ASSERT(w->number > 0 && file_out_size(&w->out) <= UINT32_MAX); /* both halves of the reference */
         refs[i] = (uint64_t)(w->number - 1) << 32 | file_out_size(&w->out);
         put_chunk(w, &chunks[i]);
     }

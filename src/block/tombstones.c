@@ -38,6 +38,8 @@ void intervals_add(struct intervals *s, struct interval i)
         s->n -= to - from - 1;
     }
     s->v[from] = i;
+    ASSERT(from == 0 || s->v[from - 1].maxt < i.mint); /* T1 */
+    ASSERT(from + 1 == s->n || i.maxt < s->v[from + 1].mint);
 }
 
 bool intervals_contain(const struct intervals *s, int64_t mint, int64_t maxt)

@@ -44,6 +44,7 @@ static void grow(uint64_t *max, uint64_t v)
 bool block_writer_series(struct block_writer *w, const uint32_t *symbols, size_t labels_count,
                          const struct encoded_chunk *chunks, size_t n, struct err *err)
 {
+    ASSERT(w->tmp.text.n > 0); /* open */
     if (n == 0)
         return true;
     reserve(w, n);
@@ -75,7 +76,9 @@ static bool put_in_place(struct block_writer *w, struct block_meta *meta, struct
     struct fs *fs = w->fs;
     struct tombstones none = { 0 };
     struct str final = buf_view(&w->final.text);
+    ASSERT(str_ends(final, ulid_str(&meta->ulid))); /* the block has one name */
     struct str parent = str_of(final.p, final.n - ULID_TEXT - 1);
+    ASSERT(w->stats.series > 0 && w->stats.chunks >= w->stats.series);
     meta->stats = w->stats;
     return segments_writer_finish(&w->chunks, err) && index_writer_finish(&w->index, err) &&
            block_meta_write(fs, tmp_dir(w), meta, err) && tombstones_write(fs, tmp_dir(w), &none, err) &&

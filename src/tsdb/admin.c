@@ -213,6 +213,7 @@ static void top_cut(struct top *t)
 
 static void top_push(struct top *t, struct str name, uint64_t value)
 {
+    ASSERT(t->n <= 2 * t->limit); /* there is room for one more */
     const struct storage_count c = { name, value };
     if (!t->least.name.p || storage_count_cmp(&c, &t->least) < 0)
         t->v[t->n++] = c;

@@ -24,6 +24,7 @@ struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt)
     lock_take(&db->blocks_lock);
     l.v = mem_alloc_array(db->blocks_count, sizeof(struct block *));
     for (size_t i = 0; i < db->blocks_count; i++) {
+        ASSERT(i == 0 || db->blocks[i - 1]->meta.mint <= db->blocks[i]->meta.mint);
         if (db->blocks[i]->meta.mint <= maxt && mint < db->blocks[i]->meta.maxt)
             l.v[l.n++] = block_retain(db->blocks[i]);
     }
@@ -156,6 +157,7 @@ static void mark_gone(struct tsdb *db, struct scan *s, bool *gone)
 
 static void delete_block(struct tsdb *db, const struct block *b)
 {
+    ASSERT(!db->o.read_only);
     struct err err = { 0 };
     struct str dir = buf_view(&b->dir.text);
     struct str to = PATH("%.*s" SUFFIX_DELETION, STR_ARG(dir));
@@ -228,6 +230,7 @@ static bool is_leftover(struct str name)
 
 static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
 {
+    ASSERT(!db->o.read_only && (db->o.no_lock || db->lock_file)); /* else they may be the work of another process */
     struct buf names = { 0 };
     struct str rest, name;
     struct err own = { 0 };
@@ -246,6 +249,7 @@ static bool remove_leftovers(struct tsdb *db, const char *sub, struct err *err)
 
 static bool take_lock(struct tsdb *db, struct err *err)
 {
+    ASSERT(!db->o.read_only && !db->lock_file);
     struct str p = PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db)));
     bool left = fs_exists(db->fs, p);
     gauge_set(&db->stats.clean_start, left ? 0 : 1);
@@ -392,6 +396,7 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
         forget_series_state(db);
         sync_dirs(db);
     }
+    ASSERT(db->head.has_wal == !db->o.read_only);
     *out = db;
     return true;
 }

@@ -24,6 +24,7 @@ static bool stopped(const _Atomic bool *stop)
 static void write_waiting(struct tsdb *db)
 {
     struct head *h = &db->head;
+    ASSERT(h->has_wal);
     struct err err = { 0 };
     bool ok = wal_maintain(&h->wal, &err);
     if (h->has_wbl)
@@ -146,6 +147,7 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
         lock_take(lock);
         struct series_extra *x = s->extra;
         if (x && slot < n && counts[slot]) {
+            ASSERT(counts[slot] <= x->ooo_chunks_count); /* none leaves elsewhere, and a series that has some does not die */
             memmove(x->ooo_chunks, x->ooo_chunks + counts[slot],
                     (x->ooo_chunks_count - counts[slot]) * sizeof *x->ooo_chunks);
             x->ooo_chunks_count -= counts[slot];
@@ -237,6 +239,7 @@ static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
 static bool any_overlap(struct block *const *v, size_t n)
 {
     for (size_t i = 1; i < n; i++) {
+        ASSERT(v[i - 1]->meta.mint <= v[i]->meta.mint);
         if (v[i]->meta.mint < v[i - 1]->meta.maxt)
             return true;
     }
@@ -245,6 +248,7 @@ static bool any_overlap(struct block *const *v, size_t n)
 
 static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n, const _Atomic bool *stop)
 {
+    ASSERT(n > 0);
     struct ulid ulid = tsdb_new_ulid(db, now);
     struct block_meta meta;
     struct err err = { 0 };
@@ -299,8 +303,10 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
         metas[candidates++] = &all.v[i]->meta;
     }
     size_t n = plan_compaction(metas, candidates, &db->ranges, !db->o.no_overlap_compaction, picked);
-    for (size_t i = 0; i < n; i++)
-        v[i] = v[picked[i]]; /* picked ascends: nothing is overwritten before it is read */
+    for (size_t i = 0; i < n; i++) {
+        ASSERT(picked[i] >= i && picked[i] < candidates); /* so nothing is overwritten before it is read */
+        v[i] = v[picked[i]];
+    }
     bool done = n > 0 && merge_some(db, now, v, n, stop);
     mem_free(metas);
     mem_free(picked);

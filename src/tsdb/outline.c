@@ -18,6 +18,8 @@
 #define PIECE_BYTES (24u << 20)
 #define PLACE_MARK  (UINT64_C(1) << 63)
 
+_Static_assert(sizeof MAGIC - 1 + sizeof(int64_t) == OUTLINE_HEAD_BYTES, "the magic and the newest time");
+
 void outline_add(struct outline *o, struct outline_series s)
 {
     MEM_RESERVE(o->v, o->capacity, o->n + 1);
@@ -128,6 +130,7 @@ struct outline_reader *outline_reader_new(struct storage *st, struct outline *o,
     uint64_t span = (uint64_t)r->all.maxt - (uint64_t)r->all.mint;
     r->window_ms = span / WINDOWS_MAX > WINDOW_MS ? span / WINDOWS_MAX : WINDOW_MS;
     r->windows = from ? span / r->window_ms + 1 : 1;
+    ASSERT(r->windows <= WINDOWS_MAX + 1); /* O2: their numbers fit a place */
     if (from && from->segment == segment && from->offset >= PLACE_MARK) {
         r->from = *from;
         r->next_window = (from->offset - PLACE_MARK) >> 32;
@@ -149,6 +152,7 @@ void outline_reader_free(struct outline_reader *r)
 
 static bool begin_window(struct outline_reader *r, struct err *err)
 {
+    ASSERT(r->next_window < r->windows && r->names.n == 0); /* O1 */
     struct querier *q;
     uint64_t number = r->next_window++, mint = (uint64_t)r->all.mint + number * r->window_ms;
     r->window = (struct wal_bounds){ (int64_t)mint, r->next_window == r->windows ? r->all.maxt : (int64_t)(mint + r->window_ms - 1) };
@@ -195,6 +199,7 @@ static void add_runs(struct outline_reader *r, uint64_t ref, struct labels ls)
             float_histogram_copy(&r->piece, c->h[h], fh);
             histograms[h] = (struct tail_histogram){ .ref = ref, .t = c->ht[h], .fh = fh };
         }
+        ASSERT((b->samples_count == 0) != (b->histograms_count == 0)); /* O2 */
     }
 }
 
@@ -234,6 +239,7 @@ static bool add_series(struct outline_reader *r, struct series *s, struct err *e
 /* Goes on with the first metric until that is through or the piece is full. */
 static bool add_metric(struct outline_reader *r, struct querier *q, struct err *err)
 {
+    ASSERT(r->names.n > 0);
     struct matcher name = { .op = MATCH_EQ, .name = STR("__name__"), .value = r->names.v[0] };
     const struct matchers ms = { &name, 1 };
     struct series_set *set;
@@ -253,6 +259,7 @@ static bool add_metric(struct outline_reader *r, struct querier *q, struct err *
 
 static bool make_piece(struct outline_reader *r, struct err *err)
 {
+    ASSERT(!r->first); /* O3: the piece before is through */
     struct arena a;
     struct querier *q;
     arena_reset(&r->piece);

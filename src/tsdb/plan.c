@@ -12,6 +12,7 @@
 
 struct plan_ranges plan_ranges_make(int64_t block_ms, int64_t max_ms)
 {
+    ASSERT(block_ms > 0);
     struct plan_ranges r = { .v = { block_ms }, .n = 1 };
     while (r.n < ARRAY_LEN(r.v) && r.v[r.n - 1] <= max_ms / RANGE_FACTOR) {
         r.v[r.n] = r.v[r.n - 1] * RANGE_FACTOR;
@@ -33,6 +34,7 @@ static const struct block_meta *at(const struct candidates *c, size_t i)
 
 static size_t take(const struct candidates *c, size_t from, size_t to, size_t *out)
 {
+    ASSERT(from < to && to <= c->n);
     for (size_t i = from; i < to; i++)
         out[i - from] = c->index[i];
     return to - from;
@@ -59,6 +61,7 @@ static int64_t window_start(int64_t mint, int64_t range)
 /* A window's blocks [from, to) of the first n - 1: worth merging? */
 static bool window_chosen(const struct candidates *c, size_t from, size_t to, int64_t range, int64_t high_time)
 {
+    ASSERT(from < to && to < c->n);
     for (size_t i = from; i < to; i++) {
         if (at(c, i)->failed)
             return false;
@@ -116,6 +119,7 @@ static int class_of(const struct block_meta *m)
 size_t plan_compaction(const struct block_meta *const *blocks, size_t n, const struct plan_ranges *ranges,
                        bool overlapping, size_t *out)
 {
+    ASSERT(ranges->n > 0);
     size_t *index = mem_alloc_array(n, sizeof *index);
     size_t found = 0;
     for (int class = 0; class < 3 && !found; class++) {

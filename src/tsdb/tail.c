@@ -61,6 +61,7 @@ static void stop_reading(struct tsdb_tail *t)
 
 static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uint32_t last, uint64_t offset, struct err *err)
 {
+    ASSERT(!t->reading);
     t->reading = wal_reader_open(&t->reader, t->db->fs, dir, first, last, offset, err);
     return t->reading;
 }
@@ -84,6 +85,7 @@ static bool begin_checkpoint(struct tsdb_tail *t, uint32_t number, struct err *e
 
 static bool begin_outline(struct tsdb_tail *t, struct err *err)
 {
+    ASSERT(!t->outline);
     struct tsdb *db = t->db;
     struct buf bytes = { 0 };
     struct outline o;
@@ -120,8 +122,14 @@ static bool begin(struct tsdb_tail *t, struct err *err)
     return begin_outline(t, err); /* it was cut just now */
 }
 
+static bool is_empty(const struct tail_batch *b)
+{
+    return b->series_count + b->samples_count + b->histograms_count + b->exemplars_count + b->metadata_count == 0;
+}
+
 static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
 {
+    ASSERT(is_empty(out));
     const struct record *r = &t->record;
     arena_reset(&t->arena);
     if (r->type == RECORD_SERIES) {
@@ -159,11 +167,6 @@ static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
     }
 }
 
-static bool is_empty(const struct tail_batch *b)
-{
-    return b->series_count + b->samples_count + b->histograms_count + b->exemplars_count + b->metadata_count == 0;
-}
-
 /* Whether the record would give nothing: what is read only for its series is mostly samples. */
 static bool is_idle(const struct tsdb_tail *t, struct str packed)
 {
@@ -175,6 +178,7 @@ static bool is_idle(const struct tsdb_tail *t, struct str packed)
  * as it is, without items. */
 static bool next_record(struct tsdb_tail *t, bool all, bool *got, bool *ended, struct err *err)
 {
+    ASSERT(t->reading && !t->outline); /* T4: the outline comes first */
     struct str bytes;
     uint32_t live_segment;
     uint64_t written;
@@ -256,6 +260,7 @@ static enum step step_in_log(struct tsdb_tail *t, struct tail_batch *out, struct
     bool got, ended, all = !t->in_checkpoint && tail_place_cmp(out->at, t->start) >= 0;
     if (!next_record(t, all, &got, &ended, err))
         return STEP_FAILED;
+    ASSERT(!got || !ended);
     if (ended)
         advance(t);
     if (!got)

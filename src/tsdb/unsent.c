@@ -140,6 +140,7 @@ static void note_batch(struct survey *s, const struct tail_batch *b)
 /* A failure does not stop the cut, which may be what frees the disk. */
 static void set_aside(struct survey *s)
 {
+    ASSERT(is_outlining(s)); /* U2: only what the cut takes */
     struct tsdb *db = s->db;
     const struct str from = UNSENT_PATH(db, NAME_WAL, s->segment);
     struct buf bytes = { 0 };
@@ -189,6 +190,7 @@ static bool survey(struct tsdb *db, struct log_cut *cut, struct tail_place from,
 
 static uint64_t log_bound(const struct tsdb *db)
 {
+    ASSERT(db->o.log_max_bytes > 0);
     uint64_t share = atomic_load(&db->retention_bytes) / RETENTION_SHARE;
     return share && share < db->o.log_max_bytes ? share : db->o.log_max_bytes;
 }
@@ -196,6 +198,7 @@ static uint64_t log_bound(const struct tsdb *db)
 /* U5. What cannot be surveyed does not stop it. */
 static bool before_renewal(struct tsdb *db, struct log_cut *cut, struct tail_place from, struct err *err)
 {
+    ASSERT(cut->renews && cut->upto >= 0); /* U5 */
     if (db->o.log_only && from.segment < cut->upto && fs_exists(db->fs, UNSENT_PATH(db, NAME_WAL, cut->upto)))
         return err_set(err, ERR_UNAVAILABLE, "not before remote write has sent the segments that are older");
     if (!survey(db, cut, from, err))

@@ -452,6 +452,7 @@ static void chunk_begin(struct histogram_chunk *c, const struct view *v, bool is
 
 void histogram_chunk_start(struct histogram_chunk *c, const struct histogram_sample *s, enum reset_flag flag)
 {
+    ASSERT((s->h == NULL) != (s->fh == NULL));
     struct view v = view_of(s);
     chunk_begin(c, &v, s->fh != NULL, flag);
     put_sample(c, s, &v);

@@ -89,6 +89,8 @@ static void spill_list(struct postings_sorter *s, const struct list *l)
 
 static void spill_run(struct postings_sorter *s)
 {
+    ASSERT(!s->heap); /* which points into the runs */
+    ASSERT(s->lists_count <= s->entries_count); /* P1: no list is empty */
     const uint64_t at = file_out_size(s->spill);
     qsort(s->lists, s->lists_count, sizeof *s->lists, by_key);
     for (size_t i = 0; i < s->lists_count; i++)
@@ -139,6 +141,7 @@ static bool is_before(const struct run *a, const struct run *b)
 /* It waits with its next list, if it has one. */
 static void enqueue(struct postings_sorter *s, struct run *r)
 {
+    ASSERT(r->left == 0 && s->heap_count < s->runs_count); /* its last list was taken, and it waits once */
     const struct str head = r->at < r->end ? take(s, r, LIST_HEAD_BYTES) : STR_EMPTY;
     if (head.n < LIST_HEAD_BYTES)
         return;
@@ -152,6 +155,7 @@ static void enqueue(struct postings_sorter *s, struct run *r)
 
 static struct run *dequeue(struct postings_sorter *s)
 {
+    ASSERT(s->heap_count > 0);
     struct run *least = s->heap[0], *last = s->heap[--s->heap_count];
     size_t at = 0;
     for (size_t child; (child = 2 * at + 1) < s->heap_count; at = child) {

@@ -76,6 +76,7 @@ static void section_end(struct section *s)
 static void align(struct index_writer *w, unsigned to)
 {
     static const uint8_t zeros[INDEX_SERIES_ALIGN];
+    ASSERT(to <= sizeof zeros);
     size_t over = (size_t)(file_out_size(&w->out) % to);
     if (over)
         file_out_append(&w->out, zeros, to - over);
@@ -83,6 +84,7 @@ static void align(struct index_writer *w, unsigned to)
 
 void index_writer_symbols(struct index_writer *w, const struct str *symbols, size_t n)
 {
+    ASSERT(w->symbols_at == 0); /* once */
     uint64_t length = 0;
     uint8_t number[UVARINT_MAX];
     w->symbols_count = u32_from_size(n);
@@ -140,6 +142,7 @@ static bool check_series(const struct index_writer *w, const uint32_t *symbols, 
 bool index_writer_series(struct index_writer *w, const uint32_t *symbols, size_t labels_count,
                          const struct index_chunk *chunks, size_t chunks_count, struct err *err)
 {
+    ASSERT(w->symbols_at != 0); /* the symbols come first */
     struct buf *b = &w->scratch;
     uint8_t head[UVARINT_MAX];
     if (!check_series(w, symbols, labels_count, chunks, chunks_count, err))

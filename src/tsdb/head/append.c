@@ -101,6 +101,7 @@ static struct head_appender *appender_of(struct appender *a)
 
 static enum append_status refuse(struct head_appender *a, enum append_status s)
 {
+    ASSERT(s != APPEND_OK);
     struct str text = append_status_text(s);
     struct head_stats *st = &a->h->stats;
     err_set(&a->base.detail, ERR_INVALID, "%.*s", STR_ARG(text));
@@ -214,6 +215,7 @@ static bool labels_are_good(struct labels ls)
 
 static void log_series(struct head_appender *a, struct head_series *s, uint32_t slot)
 {
+    ASSERT(a->number != 0 && a->number != UNLOGGED_NOBODY); /* A3: those two mean something else */
     MEM_RESERVE(a->new_series, a->new_capacity, a->new_count + 1);
     a->new_series[a->new_count++] = slot;
     __atomic_store_n(&s->unlogged_by, a->number, __ATOMIC_RELAXED);
@@ -277,12 +279,14 @@ static struct head_series *target(struct head_appender *a, series_ref *ref, cons
 /* What packed_bytes has from there on is a record. */
 static void add_packed(struct head_appender *a, size_t from, uint8_t compression)
 {
+    ASSERT(from < a->packed_bytes.n);
     MEM_RESERVE(a->packed, a->packed_capacity, a->packed_count + 1);
     a->packed[a->packed_count++] = (struct packed){ from, a->packed_bytes.n - from, compression };
 }
 
 static void pack(struct head_appender *a, struct str record)
 {
+    ASSERT(record.n > 1); /* more than its type */
     static const enum wal_compression how[] = { [TSDB_SNAPPY] = WAL_SNAPPY, [TSDB_PLAIN] = WAL_PLAIN, [TSDB_ZSTD] = WAL_ZSTD };
     size_t from = a->packed_bytes.n;
     struct wal_item item = wal_pack(record, how[a->h->o.compression], &a->packed_bytes);
@@ -316,6 +320,7 @@ static void pack_floats(struct head_appender *a, const struct record_sample *v, 
 /* Ends the running part of the batch. */
 static void parts_close(struct head_appender *a)
 {
+    ASSERT(a->floats_count <= a->n); /* so `floats` has room for them */
     for (size_t i = 0; i < a->floats_count; i += PACKED_SAMPLES_MAX)
         pack_floats(a, a->floats + i, a->floats_count - i < PACKED_SAMPLES_MAX ? a->floats_count - i : PACKED_SAMPLES_MAX);
     a->floats_count = 0;
@@ -326,6 +331,7 @@ static void parts_close(struct head_appender *a)
 
 static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, int64_t t)
 {
+    ASSERT(i != PART_FLOATS); /* those wait in `floats` */
     struct part *p = &a->parts[i];
     if (p->bytes.n == 0) {
         p->ref0 = ref;
@@ -634,6 +640,7 @@ static bool log_batch(struct head_appender *a, struct err *err)
             a->items[k++] = (struct wal_item){ str_of(a->packed_bytes.p + p->at, p->n), p->compression, &bounds };
         }
     }
+    ASSERT(k == n); /* A2: each record once */
     return !a->h->has_wal || wal_log(&a->h->wal, a->items, n, err);
 }
 
@@ -671,6 +678,7 @@ static void wbl_sample(struct head_appender *a, const struct head_series *s, con
 /* What was logged for the series so far is in mapped chunks now: the markers say so, after those samples. */
 static void wbl_markers(struct head_appender *a, const struct head_series *s, struct buf *refs)
 {
+    ASSERT(refs->n % 8 == 0);
     if (a->wbl.n)
         pack(a, buf_view(&a->wbl));
     buf_reset(&a->wbl);
@@ -683,6 +691,7 @@ static void wbl_markers(struct head_appender *a, const struct head_series *s, st
 
 static void apply_ooo(struct head_appender *a, const struct pending *p, struct applied *done)
 {
+    ASSERT(a->window > 0 && !p->in_order_only); /* A1 */
     struct buf markers = { 0 };
     struct raw_sample r = { .t = p->t };
     if (p->kind == PENDING_FLOAT)
@@ -738,6 +747,7 @@ static __attribute__((noinline)) void apply(struct head_appender *a, const struc
 
 static struct applied apply_batch(struct head_appender *a)
 {
+    ASSERT(a->opened);
     struct head *h = a->h;
     struct applied done = { .times = WAL_BOUNDS_NONE, .ooo_times = WAL_BOUNDS_NONE };
     struct stripe *held = NULL;
@@ -753,6 +763,8 @@ static struct applied apply_batch(struct head_appender *a)
             apply(a, p, commit, &done);
     }
     stripe_change(&held, NULL);
+    ASSERT(done.floats + done.histograms + done.ooo <= a->n);
+    ASSERT(done.times.mint >= a->lowest); /* B1 of to_block.c relies on it */
     if (done.floats + done.histograms) /* H3: each old sample of an agent would have its head and log cut once more */
         head_observe_times(h, h->o.log_only ? time_load(&h->mint) : done.times.mint, done.times.maxt);
     if (done.ooo)
@@ -837,6 +849,7 @@ static void appender_end(struct head_appender *a)
         a->capacity = 0;
     }
     lock_take(&h->pools_lock);
+    ASSERT(h->spare != a); /* ended twice */
     a->next_spare = h->spare;
     h->spare = a;
     lock_give(&h->pools_lock);
@@ -846,6 +859,7 @@ static bool head_commit(struct appender *base, struct err *err)
 {
     struct head_appender *a = appender_of(base);
     parts_close(a);
+    ASSERT(a->floats_count == 0 && a->wbl.n == 0);
     rwlock_take_read(&a->h->committing);
     bool ok = log_batch(a, err);
     mark_logged(a, ok ? 0 : UNLOGGED_NOBODY);
@@ -912,6 +926,7 @@ bool head_appender(struct head *h, const struct append_options *o, struct append
         a->base.ops = &head_appender_ops;
         arena_init(&a->memory, ARENA_NO_LIMIT);
     }
+    ASSERT(a->n == 0 && a->new_count == 0 && a->packed_count == 0); /* A5: a spare one has nothing of its last batch */
     a->base.options = o ? *o : (struct append_options){ 0 };
     a->base.detail.code = ERR_NONE;
     take_times(a);

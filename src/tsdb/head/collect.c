@@ -18,6 +18,7 @@
 
 void head_truncate(struct head *h, int64_t mint)
 {
+    ASSERT(mint != INT64_MIN); /* which says that nothing is pending */
     if (mint > time_load(&h->min_valid))
         atomic_store(&h->min_valid, mint);
     if (mint > time_load(&h->mint) && !head_is_empty(h))
@@ -91,6 +92,7 @@ static void note_left(const struct head_series *s, struct left *l)
 
 static void doom(struct head *h, struct head_series *s, uint32_t slot)
 {
+    ASSERT(atomic_load(&s->state) == SERIES_LIVE); /* G3: nobody else dooms */
     atomic_store_explicit(&s->state, SERIES_DOOMED, memory_order_seq_cst);
     h->doomed[h->doomed_count++] = slot;
 }
@@ -101,6 +103,7 @@ static void pass(struct head *h, int64_t mint, struct left *l)
     *l = (struct left){ .mint = INT64_MAX, .lowest_file = UINT32_MAX };
     bool dooming = h->doomed_count == 0;
     uint32_t slots = head_slots(h);
+    ASSERT(h->doomed_count <= slots);
     if (dooming) {
         mem_free(h->doomed);
         h->doomed = mem_alloc_array(slots, sizeof *h->doomed);
@@ -182,6 +185,7 @@ static void remove_slice(struct head *h, const uint32_t *slots, size_t n, struct
         struct lock *lock = &head_stripe(h, s)->lock;
         lock_take(lock);
         bool dies = !has_data(s) && atomic_compare_exchange_strong(&s->state, &doomed, SERIES_DEAD);
+        ASSERT(doomed != SERIES_DEAD); /* G2: it is on the list once */
         if (!dies && doomed == SERIES_DOOMED)
             atomic_store(&s->state, SERIES_LIVE);
         lock_give(lock);
@@ -189,6 +193,7 @@ static void remove_slice(struct head *h, const uint32_t *slots, size_t n, struct
             continue;
         memindex_remove(&h->index, s->id, slots[i], s->hash, s->labels, s->labels_count);
         head_keep_ref(h, s->ref);
+        ASSERT(h->series_count > 0);
         h->series_count--;
         counter_add_shared(&h->stats.series_removed, 1);
         g->slots[g->slots_count++] = slots[i];
@@ -206,6 +211,7 @@ static void collect_series(struct head *h)
         remove_slice(h, h->doomed + i, h->doomed_count - i < SLICE ? h->doomed_count - i : SLICE, g);
     rwlock_take_write(&h->index_lock);
     memindex_sweep(&h->index);
+    ASSERT(h->series_count == h->index.table_count); /* H2 */
     gauge_set(&h->stats.series, (double)h->series_count);
     rwlock_give_write(&h->index_lock);
     h->doomed_count = 0;
@@ -217,6 +223,8 @@ static void collect_series(struct head *h)
 static void free_series(struct head *h, uint32_t slot)
 {
     struct head_series *s = head_at(h, slot);
+    ASSERT(atomic_load(&s->state) == SERIES_DEAD); /* G2 */
+    ASSERT(memindex_slot(&h->index, s->id) == 0); /* G2: no reader finds it any more */
     memindex_release_symbols(&h->index, s->labels, s->labels_count);
     pool_give(&h->pool, s->labels, s->labels_count * sizeof *s->labels);
     series_drop_chunks(h, s);
@@ -228,6 +236,7 @@ static void free_series(struct head *h, uint32_t slot)
     s->extra = NULL;
     s->commit[0] = s->commit[1] = 0;
     s->total = 0;
+    ASSERT(h->free_count < head_slots(h));
     MEM_RESERVE(h->free_slots, h->free_capacity, h->free_count + 1);
     h->free_slots[h->free_count++] = slot;
 }
@@ -315,6 +324,8 @@ bool head_truncate_log(struct head *h, const struct log_cut *cut, int64_t mint, 
 {
     if (log_cut_is_empty(cut))
         return true;
+    ASSERT(h->has_wal);
+    ASSERT(cut->upto >= 0 && cut->upto <= UINT32_MAX);
     struct stopwatch w = stopwatch_start();
     struct str dir = buf_view(&h->wal.dir.text);
     struct keep k = { .h = h, .unsent = &cut->keep, .mint = mint, .renews = cut->renews };

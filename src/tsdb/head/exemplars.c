@@ -104,6 +104,7 @@ static enum append_status judge(struct exemplar_ring *r, struct labels series, c
     const struct ring_series *s = find(r, series);
     if (!s)
         return APPEND_OK;
+    ASSERT(r->v[s->newest].series == s); /* E1 */
     const struct exemplar *newest = &r->v[s->newest].e;
     bool same_value = f64_bits(newest->value) == f64_bits(e->value);
     bool same_labels = labels_eq(newest->labels, e->labels);
@@ -130,8 +131,10 @@ static void evict(struct exemplar_ring *r, struct ring_entry *old)
     struct ring_series *s = old->series;
     if (!s)
         return;
+    ASSERT(r->count == r->max); /* E2: the buffer has no gaps */
     *(old->prev == NONE ? &s->oldest : &r->v[old->prev].next) = old->next;
     *(old->next == NONE ? &s->newest : &r->v[old->next].prev) = old->prev;
+    ASSERT((s->oldest == NONE) == (s->newest == NONE)); /* E1 */
     if (s->oldest == NONE) {
         map_remove(&r->by_labels, buf_view(&s->key));
         series_free(s);
@@ -166,6 +169,7 @@ static struct ring_series *find_or_make(struct exemplar_ring *r, struct labels s
 /* False: one of that time is there, and was followed by others. */
 static bool add(struct exemplar_ring *r, struct labels series, const struct exemplar *e)
 {
+    ASSERT(r->at < r->max);
     struct ring_entry *at = &r->v[r->at];
     struct ring_series *s = find(r, series);
     size_t before = place_of(r, s, e->t);
@@ -176,6 +180,7 @@ static bool add(struct exemplar_ring *r, struct labels series, const struct exem
     before = place_of(r, s, e->t);
     at->prev = before;
     at->next = before == NONE ? s->oldest : r->v[before].next;
+    ASSERT(at->next == NONE || r->v[at->next].e.t > e->t); /* E2 */
     *(before == NONE ? &s->oldest : &r->v[before].next) = r->at;
     *(at->next == NONE ? &s->newest : &r->v[at->next].prev) = r->at;
     at->e = *e;
@@ -198,6 +203,7 @@ bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const stru
 /* The ith in order of arrival. */
 static const struct ring_entry *entry_at(const struct exemplar_ring *r, size_t i)
 {
+    ASSERT(i < r->count && r->count <= r->max);
     return &r->v[(r->at + r->max - r->count + i) % r->max];
 }
 
@@ -258,6 +264,7 @@ static bool select_series(struct exemplar_ring *r, const struct ring_series *s, 
         v[k] = *e;
         v[k++].labels = labels_copy(a, e->labels);
     }
+    ASSERT(k == n);
     *out = (struct exemplar_series){ .labels = labels_copy(a, s->labels), .v = v, .n = n };
     return true;
 }

@@ -13,6 +13,7 @@
 
 void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
 {
+    ASSERT(o->block_ms > 0);
     memset(h, 0, sizeof *h);
     h->fs = o->fs;
     h->o = *o;
@@ -60,6 +61,7 @@ void series_extra_free(struct series_extra *x)
 /* Records are met in no order, so they lie in huge pages. In a small head a page becomes one only when it is full. */
 static void add_segment(struct head *h, size_t segment)
 {
+    ASSERT(segment == 0 || h->segments[segment - 1]); /* H1: they are made in order, and stay */
     bool opens = segment % SEGMENTS_PER_HUGE == 0, fills = (segment + 1) % SEGMENTS_PER_HUGE == 0;
     struct head_series *s = opens ? mem_alloc_aligned(MEM_HUGE_BYTES, MEM_HUGE_BYTES) : h->segments[segment - 1] + SERIES_PER_SEGMENT;
     if (segment < SEGMENTS_LARGE ? fills : opens)
@@ -140,6 +142,7 @@ void head_observe_times(struct head *h, int64_t mint, int64_t maxt)
 
 void head_observe_ooo_times(struct head *h, int64_t mint, int64_t maxt)
 {
+    ASSERT(mint <= maxt);
     lower(&h->ooo_mint, mint);
     raise(&h->ooo_maxt, maxt);
 }
@@ -222,6 +225,7 @@ static struct head_series *create(struct head *h, struct labels ls, uint32_t has
     if (ls.n > UINT16_MAX || h->index.next_id >= UINT32_MAX - 1 || !take_slot(h, slot))
         return NULL;
     struct head_series *s = head_at(h, *slot);
+    ASSERT(s->ref == 0 && !s->labels); /* H1: the slot is nobody's */
     uint64_t own_ref = ref ? ref : h->next_ref;
     if (own_ref >= h->next_ref)
         h->next_ref = own_ref + 1;
@@ -243,6 +247,7 @@ static struct head_series *create(struct head *h, struct labels ls, uint32_t has
 struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make, bool *created,
                                     uint32_t *slot)
 {
+    ASSERT(make || ref == 0);
     uint32_t hash = labels_hash32(ls);
     *created = false;
     rwlock_take_read(&h->index_lock);

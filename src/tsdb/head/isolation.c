@@ -45,6 +45,7 @@ static void update_watermark(struct isolation *iso)
 
 static void add(struct isolation_user **list, struct isolation_user *u)
 {
+    ASSERT(*list != u);
     u->prev = NULL;
     u->next = *list;
     if (*list)
@@ -54,6 +55,8 @@ static void add(struct isolation_user **list, struct isolation_user *u)
 
 static void take_out(struct isolation_user **list, struct isolation_user *u)
 {
+    ASSERT(u->prev ? u->prev->next == u : *list == u);
+    ASSERT(!u->next || u->next->prev == u);
     if (u->prev)
         u->prev->next = u->next;
     else
@@ -113,18 +116,18 @@ uint32_t isolation_commit_begin(struct isolation *iso)
         iso->next_commit = 1;
     iso->open[iso->open_count++] = commit;
     lock_give(&iso->lock);
+    ASSERT(commit != 0);
     return commit;
 }
 
 void isolation_commit_end(struct isolation *iso, uint32_t commit)
 {
     lock_take(&iso->lock);
-    for (uint32_t i = 0; i < iso->open_count; i++) {
-        if (iso->open[i] == commit) {
-            iso->open[i] = iso->open[--iso->open_count];
-            break;
-        }
-    }
+    uint32_t i = 0;
+    while (i < iso->open_count && iso->open[i] != commit)
+        i++;
+    ASSERT(i < iso->open_count); /* it was begun, and ends once */
+    iso->open[i] = iso->open[--iso->open_count];
     update_watermark(iso);
     lock_give(&iso->lock);
 }

@@ -40,6 +40,8 @@ static void file_free(struct mapper *m, struct mapper_file *f)
 /* An empty one, behind the others. */
 static struct mapper_file *add_file(struct mapper *m, uint32_t number)
 {
+    ASSERT(m->files_count == 0 || m->files[m->files_count - 1]->finished); /* M1 */
+    ASSERT(m->pending.n == 0); /* M1: that is the tail of the file before */
     struct mapper_file *f = MEM_NEW(struct mapper_file);
     f->number = number;
     f->size = HEAD_HEADER_BYTES;
@@ -50,6 +52,7 @@ static struct mapper_file *add_file(struct mapper *m, uint32_t number)
 
 static bool map_file(struct mapper *m, struct mapper_file *f, struct err *err)
 {
+    ASSERT(f->finished); /* M1 */
     return f->map.p || m->fs->map(m->fs, f->file, &f->map, err);
 }
 
@@ -221,6 +224,7 @@ bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad
 
 bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err)
 {
+    ASSERT(m->pending.n == 0); /* at a start, before any chunk is written */
     bool ok = true;
     while (ok && m->files_count && m->files[m->files_count - 1]->number >= number) {
         struct mapper_file *f = m->files[--m->files_count];
@@ -243,6 +247,7 @@ static bool flush(struct mapper *m, struct err *err)
     struct mapper_file *f = open_file(m);
     if (!f || m->pending.n == 0)
         return true;
+    ASSERT(f->file != NULL); /* while it has none the mapper is stalled */
     m->stalled = !m->fs->write(m->fs, f->file, f->size, m->pending.p, m->pending.n, err);
     if (m->stalled) {
         m->skip = SKIP;
@@ -268,6 +273,7 @@ static uint32_t next_number(const struct mapper *m)
 /* The file with its header, by its name on disk; all of that or nothing. */
 static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file, struct err *err)
 {
+    ASSERT(!m->read_only);
     uint8_t head[HEAD_HEADER_BYTES] = { 0 };
     struct err ignored;
     struct fs *fs = m->fs;
@@ -307,6 +313,7 @@ static bool cut(struct mapper *m, struct err *err)
 
 uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str bytes)
 {
+    ASSERT(!(c->encoding & OUT_OF_ORDER_BIT));
     struct err ignored = { 0 };
     lock_take(&m->lock);
     struct mapper_file *f = open_file(m);
@@ -319,6 +326,7 @@ uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str
         }
         f = open_file(m);
     }
+    ASSERT(f->size >= HEAD_HEADER_BYTES); /* M2 */
     struct buf *b = &m->pending;
     uint64_t ref = (uint64_t)f->number << 32 | (f->size + b->n);
     size_t from = b->n;
@@ -348,6 +356,7 @@ bool mapper_flush(struct mapper *m, struct err *err)
 
 bool mapper_watch(struct mapper *m)
 {
+    ASSERT(!m->read_only);
     uint8_t mark[HEAD_HEADER_BYTES + 1] = { [4] = HEAD_VERSION, [HEAD_HEADER_BYTES] = 0xff };
     bool removed = false, cut_short = false;
     put_be32(mark, HEAD_MAGIC);

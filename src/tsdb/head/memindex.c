@@ -18,6 +18,7 @@
 
 static void id_list_push(struct id_list *l, uint32_t id)
 {
+    ASSERT(l->n == 0 || id_list_at(l)[l->n - 1] <= id); /* X1; a damaged log may give a series a pair twice */
     if (l->capacity == 0 && l->n < ARRAY_LEN(l->u.few)) {
         l->u.few[l->n++] = id;
         return;
@@ -135,6 +136,7 @@ uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cu
 
 static void table_put(struct memindex *ix, uint32_t hash, uint32_t slot)
 {
+    ASSERT(slot != 0); /* which marks a free place */
     size_t mask = ix->table_capacity - 1, at = home(ix, hash);
     while (ix->table[at].slot)
         at = (at + 1) & mask;
@@ -156,6 +158,7 @@ static void table_add(struct memindex *ix, uint32_t hash, uint32_t slot)
     }
     table_put(ix, hash, slot);
     ix->table_count++;
+    ASSERT(4 * ix->table_count <= 3 * ix->table_capacity); /* X3: so every probe ends */
 }
 
 static void table_remove(struct memindex *ix, uint32_t hash, uint32_t slot)
@@ -191,6 +194,7 @@ static void page_set(struct memindex *ix, uint32_t id, uint32_t slot)
     }
     if (!ix->pages[page])
         ix->pages[page] = mem_alloc_array(PAGE_IDS, sizeof(uint32_t));
+    ASSERT(ix->pages[page][id % PAGE_IDS] == 0); /* X1: no id is given twice */
     ix->pages[page][id % PAGE_IDS] = slot;
     ix->page_used[page]++;
 }
@@ -198,6 +202,7 @@ static void page_set(struct memindex *ix, uint32_t id, uint32_t slot)
 static void page_clear(struct memindex *ix, uint32_t id)
 {
     size_t page = id / PAGE_IDS;
+    ASSERT(ix->page_used[page] > 0);
     ix->pages[page][id % PAGE_IDS] = 0;
     if (--ix->page_used[page] == 0 && page != ix->next_id / PAGE_IDS) {
         mem_free(ix->pages[page]);
@@ -293,6 +298,7 @@ uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const s
 
 void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n)
 {
+    ASSERT(memindex_slot(ix, id) == slot + 1);
     table_remove(ix, hash, slot + 1);
     page_clear(ix, id);
     for (size_t i = 0; i < n; i++) {
@@ -354,6 +360,7 @@ void memindex_sweep(struct memindex *ix)
         }
     } while (empty);
     id_list_filter(ix, &ix->all);
+    ASSERT(ix->all.n == ix->table_count); /* X2 */
     ix->dirty_count = 0;
 }
 
@@ -369,6 +376,7 @@ static int by_value(const void *x, const void *y, void *arg)
 /* Sorts what was added since the last time and merges it in. */
 static void merge_values(struct memindex *ix, struct name_entry *n)
 {
+    ASSERT(n->merged <= n->count);
     size_t fresh = n->count - n->merged, i = 0, j = 0, k = 0;
     if (fresh == 0)
         return;

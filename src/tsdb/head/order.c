@@ -59,6 +59,7 @@ static void split(const struct head *h, struct part p, struct sym_pair pivot, st
         p.v[to] = e;
         i += order <= 0;
     }
+    ASSERT(before < after); /* the pivot is among them, so each part is less than the whole or goes deeper */
     out[0] = (struct part){ p.v, before, p.depth };
     out[1] = (struct part){ p.v + before, after - before, p.depth + 1 };
     out[2] = (struct part){ p.v + after, p.n - after, p.depth };

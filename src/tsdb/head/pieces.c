@@ -27,6 +27,7 @@ static struct piece *add(struct pool *p, struct piece *newest)
 void pieces_write(struct pool *p, struct piece **newest, size_t had, size_t at, const uint8_t *bytes, size_t n)
 {
     ASSERT(at <= had && had - at <= 1);
+    ASSERT((had == 0) == (*newest == NULL)); /* P1 */
     struct piece *last = *newest;
     while (n > 0) {
         size_t place = piece_place(at);
@@ -51,6 +52,7 @@ void pieces_copy(const struct piece *newest, size_t had, uint8_t *out)
         memcpy(out + at, p->bytes, k);
         at += k;
     }
+    ASSERT(p == newest); /* P1: no piece is empty */
 }
 
 void pieces_free(struct pool *p, struct piece **newest)

@@ -10,6 +10,7 @@
 #define LARGE_POOL (4u << 20) /* from here on slabs are cut from huge pages: what is in them is met in no order */
 
 _Static_assert(SLAB_BYTES % POOL_LINE == 0, "blocks of a line do not cross one");
+_Static_assert(MEM_HUGE_BYTES % SLAB_BYTES == 0, "a huge page is cut into whole slabs");
 
 static const uint16_t class_bytes[POOL_CLASSES] = { 16,  32,  48,  64,  80,  96,  112, 128,  160,  192,  224,
                                                     256, 320, 384, 448, 512, 640, 768, 896, 1024, 1152, POOL_BLOCK_MAX };
@@ -54,6 +55,7 @@ static uint8_t *new_slab(struct pool *p)
         if (large)
             mem_make_huge(p->slabs[p->slabs_count - 1]);
     }
+    ASSERT(p->uncut_bytes >= SLAB_BYTES);
     p->uncut_bytes -= SLAB_BYTES;
     uint8_t *slab = (uint8_t *)p->slabs[p->slabs_count - 1] + p->uncut_bytes;
     lock_give(&p->slabs_lock);
@@ -67,6 +69,7 @@ void *pool_take(struct pool *p, size_t size, size_t *got)
         return mem_realloc(NULL, size);
     }
     size_t k = class_of(size), bytes = class_bytes[k];
+    ASSERT(bytes >= size);
     struct pool_class *c = &p->classes[k];
     *got = bytes;
     lock_take(&c->lock);
@@ -96,6 +99,8 @@ void pool_give(struct pool *p, void *block, size_t got)
     }
     struct pool_class *c = &p->classes[class_of(got)];
     lock_take(&c->lock);
+    ASSERT(c->slab != NULL); /* the class has lent something */
+    ASSERT(c->free != block); /* given twice */
     memcpy(block, &c->free, sizeof c->free);
     c->free = block;
     lock_give(&c->lock);

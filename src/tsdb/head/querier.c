@@ -56,6 +56,7 @@ static void drop_hidden(struct columns *out, size_t hidden)
 static bool read_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint, int64_t maxt,
                              struct columns *out, struct err *err)
 {
+    ASSERT(v->open_encoding == CHUNK_NONE); /* what is hidden is the newest */
     struct columns all = { 0 };
     uint8_t encoding;
     struct str bytes;
@@ -294,12 +295,14 @@ static bool make_ready(struct head_set *set, const struct head_view *views, size
         set->ready[i] = views[i];
         set->ready[i].base.labels = series_labels_in(h, head_at(h, views[i].slot), labels);
     }
+    ASSERT((char *)labels == (char *)set->ready + bytes);
     return true;
 }
 
 /* Of the next few slots; it may be that none of them has anything. */
 static bool fill_ready(struct head_set *set, struct err *err)
 {
+    ASSERT(set->ready_at == set->ready_n); /* all that were ready have been given */
     struct head_querier *q = set->q;
     struct stripe *held = NULL;
     size_t n = set->n - set->at < LABELS_AHEAD ? set->n - set->at : LABELS_AHEAD;
@@ -311,10 +314,12 @@ static bool fill_ready(struct head_set *set, struct err *err)
         struct head_view *v = &views[set->ready_n];
         *v = (struct head_view){ .base = { .ops = &view_ops }, .q = q, .slot = set->slots[set->at++], .repeats = set->repeats };
         const struct head_series *s = head_at(q->h, v->slot);
+        ASSERT(s->labels != NULL); /* Q1: it may have died, but is not freed */
         stripe_change(&held, head_stripe(q->h, s));
         set->ready_n += look_ahead(set, s, v);
     }
     stripe_change(&held, NULL);
+    ASSERT(set->ready_n <= set->left);
     set->left -= set->ready_n;
     bool ok = make_ready(set, views, set->ready_n);
     rwlock_give_read(&q->h->index_lock);

@@ -44,10 +44,12 @@ static void push(struct recent *r, int64_t t, double v)
 {
     if (r->n == r->capacity) {
         uint16_t gone = (uint16_t)(1 + r->capacity / 8);
+        ASSERT(gone < r->n); /* R1: the newest stays */
         r->n = (uint16_t)(r->n - gone);
         memmove(r->v, r->v + gone, r->n * sizeof *r->v);
         r->from = r->v[0].t;
     }
+    ASSERT(t > r->v[r->n - 1].t); /* R1 */
     r->v[r->n++] = (struct recent_sample){ t, v };
 }
 
@@ -86,6 +88,7 @@ void recent_keep(struct head *h, uint32_t slot, int64_t mint, const int64_t *t, 
         return;
     recent_drop(h, slot);
     struct recent **place = make_place(h, slot), *r = pool_take(&h->pool, bytes_of(capacity), &got);
+    ASSERT(*place == NULL);
     *r = (struct recent){ .from = mint, .capacity = (uint16_t)capacity };
     for (size_t i = 0; i < n; i++)
         r->v[r->n++] = (struct recent_sample){ t[i], v[i] };
@@ -99,6 +102,7 @@ void recent_drop(struct head *h, uint32_t slot)
     if (!place || !*place)
         return;
     size_t bytes = bytes_of((*place)->capacity);
+    ASSERT(atomic_load(&h->recents.bytes) >= bytes);
     pool_give(&h->pool, *place, bytes);
     atomic_fetch_sub_explicit(&h->recents.bytes, bytes, memory_order_relaxed);
     __atomic_store_n(place, NULL, __ATOMIC_RELAXED);

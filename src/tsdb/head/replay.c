@@ -126,6 +126,7 @@ static void found_visit(void *arg, const struct mapped_chunk *c)
 static bool remove_chunk_files(struct replay *r, uint32_t from, struct err *err)
 {
     struct head *h = r->h;
+    ASSERT(r->found.count == 0 && h->series_count == 0); /* R4: nothing refers to them */
     log_info("Deleting mmapped chunk files", LOG_INT("from", from));
     counter_add(&h->stats.mmap_corruptions, 1);
     r->removed_chunks = true;
@@ -166,6 +167,7 @@ static bool load_chunks(struct replay *r, struct err *err)
 /* The chunks that were found under `ref` are the series' from now on. */
 static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct found_chunks *f)
 {
+    ASSERT(f->n > 0);
     for (size_t i = 0; i < f->n; i++) {
         const struct mapped_chunk *c = &f->v[i];
         if (!c->out_of_order && s->full_count >= FULL_CHUNKS_MAX)
@@ -180,6 +182,7 @@ static void attach(struct replay *r, struct head_series *s, uint64_t ref, struct
 
 void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot)
 {
+    ASSERT(!r->stage); /* before the log, so no sample waits */
     struct found_chunks *f = map64_get(&r->found, ref);
     ref_put(r, ref, slot);
     s->unlogged_by = 0;
@@ -503,6 +506,7 @@ static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t num
 
 static bool repair(struct replay *r, struct str dir, const struct damage *d, struct counter *count, struct err *err)
 {
+    ASSERT(!r->h->has_wal && !r->h->has_wbl); /* nobody writes to what is cut */
     log_warn("Encountered WAL read error, attempting repair", LOG_ERR(&d->err), LOG_STR("dir", dir));
     counter_add(count, 1);
     if (r->h->o.read_only)
@@ -548,6 +552,7 @@ static bool replay_wal(struct replay *r, const struct snapshot_place *from, stru
 
 static bool replay_wbl(struct replay *r, struct err *err)
 {
+    ASSERT(!r->stage); /* the helpers have ended: series are written without their stripes */
     struct head *h = r->h;
     struct wal_segments s = { 0 };
     struct damage damage = { 0 };
@@ -567,6 +572,7 @@ static bool replay_wbl(struct replay *r, struct err *err)
 static bool open_logs(struct replay *r, struct err *err)
 {
     struct head *h = r->h;
+    ASSERT(!h->has_wal && !h->has_wbl);
     struct wal_options o = { .segment_bytes = h->o.wal_segment_bytes, .pending_max_bytes = h->o.stalled_max_bytes };
     struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
     o.times = &r->times;
@@ -617,6 +623,7 @@ static void settle(struct replay *r)
 
 bool head_replay(struct head *h, int64_t min_valid, struct err *err)
 {
+    ASSERT(h->series_count == 0 && head_is_empty(h));
     struct replay r = { .h = h, .min_valid = min_valid, .seen = WAL_BOUNDS_NONE, .seen_ooo = WAL_BOUNDS_NONE };
     struct stopwatch w = stopwatch_start();
     struct snapshot_place from = { 0 };

@@ -30,6 +30,7 @@ static void put(struct rewriting *r)
 
 static void put_samples(struct rewriting *r, uint64_t ref, const struct raw_samples *samples)
 {
+    ASSERT(r->record.n == 0);
     int64_t t0 = 0;
     for (size_t i = 0; i < samples->n; i++) {
         const struct raw_sample *x = &samples->v[i];
@@ -133,6 +134,7 @@ static void put_each(struct rewriting *r, void (*put_one)(struct rewriting *r, s
 
 static bool finish(struct rewriting *r)
 {
+    ASSERT(r->record.n == 0); /* all was put */
     raw_samples_deinit(&r->samples);
     buf_deinit(&r->chunk);
     buf_deinit(&r->record);
@@ -150,6 +152,7 @@ bool head_rewrite(struct head *h, struct wal *out, int64_t mint, struct err *err
 
 bool head_rewrite_wbl(struct head *h, struct err *err)
 {
+    ASSERT(h->has_wbl);
     struct rewriting r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
     const uint32_t segment = atomic_load(&h->wbl.current_segment);
     put_each(&r, put_late);

@@ -98,6 +98,7 @@ static void find_slots(struct head *h, struct selection *one, uint32_t *slots)
 /* Brings it up to date. False: too much is new, or the arena is full. */
 static bool renew(struct head *h, const struct matchers *ms, struct arena *a, struct selection *one, uint32_t **slots)
 {
+    ASSERT(one->next_id <= h->index.next_id); /* X1 of memindex.c */
     size_t newer = h->index.next_id - one->next_id;
     if (newer > SELECTIONS_NEWER_MAX || !(*slots = arena_try_alloc_array(a, one->n + newer + 1, sizeof **slots)))
         return false;
@@ -117,6 +118,7 @@ bool selections_get(struct head *h, const struct matchers *ms, struct arena *a, 
     struct selection *one = map_get(&s->by_text, text_of(s, ms));
     bool ok = false;
     if (one) {
+        ASSERT(s->ids >= one->n);
         s->ids -= one->n;
         ok = renew(h, ms, a, one, slots);
         s->ids += one->n;

@@ -30,6 +30,7 @@ static void set_open(struct head_series *s, enum open_kind k)
 
 void series_add_mapped(struct head *h, struct head_series *s, const struct mapped_chunk *c)
 {
+    ASSERT(c->mint <= c->maxt);
     if (c->out_of_order) {
         struct series_extra *x = series_extra(s);
         x->ooo_chunks = mem_realloc_array(x->ooo_chunks, x->ooo_chunks_count + 1, sizeof *x->ooo_chunks);
@@ -37,6 +38,7 @@ void series_add_mapped(struct head *h, struct head_series *s, const struct mappe
         return;
     }
     ASSERT((uint64_t)c->maxt - (uint64_t)c->mint <= UINT32_MAX); /* C2 */
+    ASSERT(s->full_count <= FULL_CHUNKS_MAX); /* C2 */
     if (s->full_count == s->full_capacity) {
         size_t got, want = s->full_capacity + (s->full_capacity < 8 ? 2u : s->full_capacity / 4u);
         struct head_chunk *v = pool_take(&h->pool, want * sizeof *v, &got);
@@ -65,6 +67,7 @@ void series_drop_chunks(struct head *h, struct head_series *s)
 
 static uint8_t open_encoding(const struct head_series *s)
 {
+    ASSERT(s->open != OPEN_NONE);
     if (s->open == OPEN_FLOAT)
         return CHUNK_XOR;
     return s->extra->histogram.is_float ? CHUNK_FLOAT_HISTOGRAM : CHUNK_HISTOGRAM;
@@ -72,11 +75,13 @@ static uint8_t open_encoding(const struct head_series *s)
 
 size_t series_open_bytes(const struct head_series *s)
 {
+    ASSERT(s->open != OPEN_NONE);
     return s->open == OPEN_FLOAT ? xor_bytes(&s->floats) : histogram_chunk_bytes(&s->extra->histogram);
 }
 
 void series_copy_open(const struct head_series *s, void *out)
 {
+    ASSERT((s->open == OPEN_FLOAT) == (s->bytes != NULL));
     if (s->open == OPEN_FLOAT) {
         pieces_copy(s->bytes, xor_bytes(&s->floats), out);
         put_be16(out, s->floats.n); /* it is not kept up while the chunk grows */
@@ -94,6 +99,7 @@ void series_cut(struct head *h, struct head_series *s)
 {
     if (s->open == OPEN_NONE)
         return;
+    ASSERT(open_samples(s) > 0);
     uint8_t local[OPEN_BYTES_USUAL];
     size_t n = series_open_bytes(s);
     uint8_t *bytes = n <= sizeof local ? local : mem_realloc(NULL, n);
@@ -136,6 +142,7 @@ bool series_ooo_overlaps(const struct head_series *s, int64_t mint, int64_t maxt
 
 void series_remember_old(struct head *h, struct head_series *s, uint32_t slot)
 {
+    ASSERT(s->commit[1] != 0); /* C4 */
     struct stripe *st = head_stripe(h, s);
     size_t n = 0;
     for (size_t i = 0; i < st->old_count; i++) {
@@ -154,6 +161,7 @@ void series_remember_old(struct head *h, struct head_series *s, uint32_t slot)
 /* When the chunk from start, which has come to cur, should end so that chunks share what is left evenly. */
 static int64_t predict_end(int64_t start, int64_t cur, int64_t max, double ratio_to_full)
 {
+    ASSERT(start <= cur); /* C1 */
     double n = (double)(max - start) / ((double)(cur - start + 1) * ratio_to_full);
     if (n <= 1)
         return max;
@@ -174,6 +182,7 @@ static int64_t latest_end(const struct head *h, int64_t t)
 
 static void begin_chunk(struct head *h, struct head_series *s, int64_t t)
 {
+    ASSERT(s->open == OPEN_NONE && !s->bytes); /* C3: the one before has left */
     s->chunk_mint = t;
     s->next_at = latest_end(h, t);
 }
@@ -232,6 +241,7 @@ bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, i
 /* Has the open histogram chunk had enough? */
 static bool histogram_is_full(struct head *h, struct head_series *s, int64_t t)
 {
+    ASSERT(s->open == OPEN_HISTOGRAM);
     struct series_extra *x = s->extra;
     size_t bytes = histogram_chunk_bytes(&x->histogram);
     int64_t range_at = x->predicted ? latest_end(h, s->chunk_mint) : s->next_at;
@@ -246,6 +256,7 @@ static bool histogram_is_full(struct head *h, struct head_series *s, int64_t t)
 bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t, const struct int_histogram *ih,
                              const struct float_histogram *fh, uint32_t commit)
 {
+    ASSERT((ih == NULL) != (fh == NULL));
     struct histogram_sample sample = { .t = t, .h = ih, .fh = fh };
     struct series_extra *x = series_extra(s);
     enum reset_flag flag = FLAG_UNKNOWN;
@@ -346,6 +357,7 @@ static struct raw_sample copy_sample(struct raw_sample s, struct arena *a)
 
 bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample, struct buf *markers)
 {
+    ASSERT(!sample->h || !sample->fh);
     struct series_extra *x = series_extra(s);
     size_t limit = h->o.out_of_order_chunk ? h->o.out_of_order_chunk : OOO_CHUNK_SAMPLES;
     if (x->ooo.n >= limit && !h->opening) /* at opening the markers in the log decide what is in chunks */
@@ -414,6 +426,7 @@ static void look_open(const struct head_series *s, uint32_t hide, int64_t mint, 
     }
     if (s->floats.t < mint || s->chunk_mint > maxt)
         return;
+    ASSERT(s->chunk_mint <= s->floats.t); /* C1 */
     size_t bytes = series_open_bytes(s);
     char *copy = arena_alloc(a, bytes);
     series_copy_open(s, copy);

@@ -53,6 +53,7 @@ static bool find_last(struct head *h, struct snapshot_place *place, struct path 
 
 void head_snapshots_remove(struct head *h)
 {
+    ASSERT(!h->o.read_only);
     struct snapshot_place place;
     struct path path = { 0 };
     struct err err = { 0 };
@@ -81,6 +82,7 @@ static bool put(struct writer *w, struct err *err)
 
 static void put_open_chunk(struct buf *b, const struct head_series *s, struct arena *a)
 {
+    ASSERT(s->open != OPEN_NONE);
     const struct histogram_chunk *c = s->open == OPEN_HISTOGRAM ? &s->extra->histogram : NULL;
     buf_be64(b, (uint64_t)s->chunk_mint);
     buf_be64(b, (uint64_t)s->floats.t);
@@ -183,6 +185,7 @@ static bool put_all(struct writer *w, struct err *err)
 
 bool head_snapshot_write(struct head *h, const struct snapshot_place *place, struct err *err)
 {
+    ASSERT(!h->has_wal); /* S3: nothing is logged behind the place */
     struct writer w = { .h = h };
     struct err ignored;
     struct str dir = buf_view(&h->dir.text);
@@ -286,6 +289,7 @@ static void load_histogram_chunk(struct head_series *s, const struct loaded_seri
 
 static void load_chunk(struct head *h, struct head_series *s, const struct loaded_series *l, struct arena *a)
 {
+    ASSERT(s->open == OPEN_NONE && s->full_count == 0);
     if (l->encoding == CHUNK_XOR) {
         pieces_write(&h->pool, &s->bytes, 0, 0, (const uint8_t *)l->bytes.p, l->bytes.n);
         s->floats = (struct xor_state){ .bits = (uint32_t)(8 * l->bytes.n), .n = (uint16_t)chunk_samples(CHUNK_XOR, l->bytes) };
@@ -399,6 +403,7 @@ static bool log_reaches(struct head *h, const struct snapshot_place *p)
 
 bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from, struct err *err)
 {
+    ASSERT(h->opening && h->series_count == 0);
     struct path path = { 0 };
     struct err why = { 0 };
     struct loader l = { .h = h };

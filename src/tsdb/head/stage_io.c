@@ -60,6 +60,7 @@ struct stage {
 
 static void apply(struct head *h, const struct batch *b, struct helper *who)
 {
+    ASSERT(b->n > 0 && b->n <= b->limit);
     struct head_series *segment = head_at(h, b->segment * SERIES_PER_SEGMENT);
     struct wal_bounds times = who->times;
     for (uint32_t i = 0; i < b->n; i++) {
@@ -92,6 +93,7 @@ static void help(void *arg)
         apply(st->h, b, w);
         lock_take(&st->lock);
         w->first = b->next;
+        ASSERT(w->waiting > 0);
         w->waiting--;
         b->next = st->spare;
         st->spare = b;
@@ -116,6 +118,7 @@ static struct helper *helper_of(struct stage *st, uint32_t segment)
 static void hand_over(struct stage *st, uint32_t segment)
 {
     struct batch *b = st->shelves[segment].batch;
+    ASSERT(b->segment == segment); /* T1 */
     st->shelves[segment].batch = NULL;
     if (st->threads == 0) {
         apply(st->h, b, &st->own);
@@ -139,6 +142,7 @@ static void hand_over(struct stage *st, uint32_t segment)
 
 static struct batch *new_batch(struct stage *st, uint32_t segment, int64_t t0)
 {
+    ASSERT(!st->shelves[segment].batch);
     lock_take(&st->lock);
     struct batch *b = st->spare;
     if (b)
@@ -149,6 +153,7 @@ static struct batch *new_batch(struct stage *st, uint32_t segment, int64_t t0)
     b->segment = segment;
     b->n = 0;
     b->limit = st->shelves[segment].limit;
+    ASSERT(b->limit > 0 && b->limit <= BATCH);
     b->t0 = t0;
     st->shelves[segment] = (struct shelf){ b, BATCH };
     return b;
@@ -236,6 +241,7 @@ void stage_free(struct stage *st, struct wal_bounds *times)
     for (unsigned i = 0; i < st->threads; i++) {
         struct helper *w = &st->helpers[i];
         thread_join(&w->thread);
+        ASSERT(!w->first && w->waiting == 0);
         pthread_cond_destroy(&w->changed);
         wal_bounds_join(times, w->times);
     }

@@ -107,6 +107,7 @@ static bool take_mapped(struct block_out *b, uint64_t ref, int64_t mint, int64_t
 
 static bool take_open(struct block_out *b, const struct series_view *v, struct err *err)
 {
+    ASSERT(!b->ooo && v->open.n > 2); /* B2; the count, and more */
     struct encoded_chunk c = { v->open_mint, v->open_maxt, v->open_encoding, v->open };
     if (!chunk_encoding_is_float(c.encoding) && (uint8_t)c.bytes.p[2] >> 6 != FLAG_GAUGE >> 6) {
         /* What the flag says about the chunk before is not known of a chunk that is still open. */
@@ -120,6 +121,7 @@ static bool take_open(struct block_out *b, const struct series_view *v, struct e
 static bool gather_chunks(struct block_out *b, uint32_t slot, struct err *err)
 {
     const struct series_view v = series_look(b->h, head_at(b->h, slot), slot, NULL, b->mint, b->maxt, &b->arena);
+    ASSERT(v.hidden == 0); /* B1 */
     bool ok = true;
     if (b->ooo) {
         for (size_t i = 0; ok && i < v.ooo_count; i++)

@@ -119,6 +119,7 @@ static enum record_type histogram_type(const struct record_histogram *h)
 
 static bool put_histograms(struct checkpoint_writer *w, struct err *err)
 {
+    ASSERT(w->bytes.n == 0);
     const struct record *r = &w->record;
     const struct record_histogram *first = NULL;
     for (size_t i = 0; i < r->n; i++) {
@@ -316,6 +317,7 @@ static void writer_deinit(struct checkpoint_writer *w)
 
 bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
 {
+    ASSERT(p->rest || !p->all_from_memory);
     struct checkpoint_writer w = { .mint = p->all_from_memory ? INT64_MAX : p->mint, .keep = p->keep, .arg = p->arg };
     struct wal_options o = { .write_bytes = WRITE_BYTES };
     struct wal_times times = { 0 };

@@ -23,6 +23,7 @@ static enum verdict unreachable(const struct err *why)
 /* Do the bytes between two sums of a segment lead from one to the other? */
 static enum verdict read_back(struct fs *fs, struct str path, struct wal_sum from, struct wal_sum to)
 {
+    ASSERT(from.bytes <= to.bytes); /* G2 of log_write.c: a segment only grows */
     struct fs_file *f;
     struct err err = { 0 };
     if (!fs->open(fs, path, FS_READ, &f, &err))
@@ -78,9 +79,11 @@ bool wal_find_damage(struct wal *w, enum wal_look how, uint32_t *segment)
         lock_take(&w->lock); /* a cut may move the array */
         struct wal_finished f = w->finished[n];
         lock_give(&w->lock);
+        ASSERT(f.sum.segment < now.segment);
         *segment = f.sum.segment;
         found = check_finished(w->fs, WAL_SEGMENT_PATH(dir, *segment), &f) == DAMAGED;
         lock_take(&w->lock);
+        ASSERT(w->finished[n].sum.segment == f.sum.segment); /* only this thread takes any away */
         w->finished[n] = f;
         lock_give(&w->lock);
     }

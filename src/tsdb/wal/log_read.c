@@ -70,6 +70,7 @@ void wal_segments_deinit(struct wal_segments *s)
 /* r->file stays NULL behind the last one. */
 static bool next_segment(struct wal_reader *r, uint64_t offset, struct err *err)
 {
+    ASSERT(!r->in_record); /* L1 */
     if (r->file)
         r->fs->close(r->fs, r->file);
     r->file = NULL;
@@ -116,6 +117,7 @@ void wal_reader_refresh(struct wal_reader *r)
  * not reach past the page. */
 static bool peek(struct wal_reader *r, size_t n, const uint8_t **p, size_t *have, struct err *err)
 {
+    ASSERT(r->offset >= r->buffer_at && n <= WAL_PAGE_BYTES - r->offset % WAL_PAGE_BYTES);
     uint64_t end = r->buffer_at + r->buffer_n;
     if (r->offset + n > end && !r->file_ended) {
         size_t got = 0;
@@ -165,6 +167,7 @@ static bool skip_padding(struct wal_reader *r, size_t left, struct err *err)
 /* One fragment at r->offset. *whole: it ended a record, which is in r->joined (or, unfragmented, in *record). */
 static bool take_fragment(struct wal_reader *r, size_t left, bool *whole, struct str *record, struct err *err)
 {
+    ASSERT(left >= WAL_FRAGMENT_HEADER);
     const uint8_t *p;
     size_t have;
     if (!peek(r, left, &p, &have, err))
@@ -258,6 +261,7 @@ bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got,
         if (!whole)
             continue;
         r->record_end = r->offset;
+        ASSERT(r->record_at < r->record_end); /* L1, L3 */
         *got = true;
         return true;
     }

@@ -25,6 +25,7 @@
 
 static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 {
+    ASSERT(w->pending.n == 0); /* G2: that belongs to the segment before */
     struct fs_file *f;
     if (!w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err))
         return false;
@@ -37,6 +38,7 @@ static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 
 static void note_finished(struct wal *w, struct wal_finished f)
 {
+    ASSERT(w->finished_count == 0 || w->finished[w->finished_count - 1].sum.segment < f.sum.segment);
     MEM_RESERVE(w->finished, w->finished_capacity, w->finished_count + 1);
     w->finished[w->finished_count++] = f;
 }
@@ -101,6 +103,7 @@ static void stall(struct wal *w, const struct err *why)
 /* Tries to write what is pending. Lock held. */
 static bool flush(struct wal *w)
 {
+    ASSERT(w->file != NULL); /* not closed */
     struct err err = { 0 };
     if (w->pending.n == 0)
         return true;
@@ -145,6 +148,7 @@ static bool cut(struct wal *w, struct err *err)
     pad_page(w);
     if (!flush(w))
         return err_copy(err, &w->last_error);
+    ASSERT(w->at % WAL_PAGE_BYTES == 0);
     struct fs_file *old = w->file;
     const struct wal_sum sum = { w->segment, w->crc, w->at };
     if (!segment_open(w, w->segment + 1, err))
@@ -195,6 +199,7 @@ struct wal_item wal_pack(struct str record, enum wal_compression how, struct buf
 /* Frames one record at the end of `pending`. */
 static void frame(struct wal *w, const struct wal_item *item)
 {
+    ASSERT((item->compression & ~(WAL_SNAPPY | WAL_ZSTD)) == 0); /* the other bits are the fragment's type */
     struct str rest = item->bytes;
     wal_times_note(&w->times, w->segment, end_of(w), item->bounds ? *item->bounds : WAL_BOUNDS_UNKNOWN);
     for (bool first = true; first || rest.n > 0; first = false) {
@@ -221,6 +226,7 @@ static bool fits(const struct wal *w, size_t n)
     uint64_t end = end_of(w), pages = w->segment_bytes / WAL_PAGE_BYTES, done = end / WAL_PAGE_BYTES;
     if (done >= pages)
         return false;
+    ASSERT(WAL_PAGE_BYTES - end % WAL_PAGE_BYTES >= WAL_FRAGMENT_HEADER); /* frame() pads what is less */
     uint64_t left = WAL_PAGE_BYTES - end % WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER;
     left += (WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER) * (pages - done - 1);
     return n <= left;
@@ -260,6 +266,7 @@ bool wal_cut(struct wal *w, struct err *err)
 
 static bool sync_left(struct wal *w, struct err *err)
 {
+    ASSERT(w->left_end <= atomic_load(&w->current_segment)); /* G4 */
     struct str dir = buf_view(&w->dir.text);
     bool ok = true;
     while (ok && w->left_first < w->left_end) {

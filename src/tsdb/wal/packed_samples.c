@@ -101,8 +101,10 @@ void packed_samples_write(struct buf *out, const struct record_sample *v, size_t
     put_be64(head + 1, v[0].ref);
     put_be64(head + 9, (uint64_t)v[0].t);
     const size_t length_bytes = put_uvarint(start, pack(&b, v, n)), rest = (size_t)(b.p - start) - LENGTH_BYTES;
+    ASSERT(length_bytes <= LENGTH_BYTES);
     if (length_bytes < LENGTH_BYTES)
         memmove(start + length_bytes, start + LENGTH_BYTES, rest);
     out->n += length_bytes + rest;
+    ASSERT(out->n < out->capacity); /* SAMPLE_ROOM was enough */
     out->p[out->n] = 0;
 }

@@ -13,6 +13,7 @@ enum { SLOT_SERIES, SLOT_SAMPLES, SLOT_HISTOGRAMS, SLOT_TOMBSTONES, SLOT_EXEMPLA
 /* The array with room for one more item. */
 static void *room(struct record *r, unsigned slot, void *array, size_t size)
 {
+    ASSERT(r->n <= r->capacity[slot]);
     if (r->n < r->capacity[slot])
         return array;
     r->capacity[slot] = mem_grow(r->capacity[slot], r->n + 1);
@@ -250,6 +251,7 @@ static void decode_samples(struct record *r, struct cursor *c)
         s += !c->bad;
     }
     r->n = (size_t)(s - r->samples);
+    ASSERT(r->n < most); /* R2 */
 }
 
 struct place_v2 {
@@ -416,6 +418,7 @@ bool record_decode(struct record *r, struct str bytes, struct err *err)
         r->n = 0;
         return err_set(err, ERR_CORRUPT, "decode record of type %u: invalid size", type);
     }
+    ASSERT(cursor_left(&c) == 0); /* R1 */
     static const enum record_type plain[] = {
         [RECORD_CUSTOM_HISTOGRAMS] = RECORD_HISTOGRAMS,
         [RECORD_CUSTOM_FLOAT_HISTOGRAMS] = RECORD_FLOAT_HISTOGRAMS,
@@ -464,17 +467,20 @@ bool record_has_times(uint8_t type)
 
 void record_begin(struct buf *b, enum record_type type)
 {
+    ASSERT(!record_has_times((uint8_t)type));
     buf_byte(b, (char)type);
 }
 
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls)
 {
+    ASSERT(b->n > 0 && b->p[0] == RECORD_SERIES);
     buf_be64(b, ref);
     record_put_labels(b, ls);
 }
 
 void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0)
 {
+    ASSERT(record_has_times((uint8_t)type));
     buf_byte(b, (char)type);
     buf_be64(b, ref0);
     buf_be64(b, (uint64_t)t0);
@@ -495,6 +501,7 @@ void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t re
 
 void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, const struct exemplar *e)
 {
+    ASSERT(b->n > 0 && b->p[0] == RECORD_EXEMPLARS);
     put_place(b, ref0, t0, ref, e->t);
     put_f64(b, e->value);
     record_put_labels(b, e->labels);
@@ -502,6 +509,7 @@ void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref
 
 void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i)
 {
+    ASSERT(b->n > 0 && b->p[0] == RECORD_TOMBSTONES);
     buf_be64(b, ref);
     buf_varint(b, i.mint);
     buf_varint(b, i.maxt);
@@ -509,6 +517,7 @@ void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i)
 
 void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m)
 {
+    ASSERT(b->n > 0 && b->p[0] == RECORD_METADATA);
     buf_uvarint(b, ref);
     buf_byte(b, (char)m->type);
     buf_uvarint(b, 2);
@@ -532,6 +541,7 @@ struct series_metadata *record_metadata_dup(const struct series_metadata *m)
 
 void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref)
 {
+    ASSERT(b->n > 0 && b->p[0] == RECORD_MMAP_MARKERS);
     buf_be64(b, ref);
     buf_be64(b, chunk_ref);
 }
