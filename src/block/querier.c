@@ -316,7 +316,7 @@ static bool block_label_names(struct querier *base, const struct matchers *ms, s
         if (!names_of_series(q, ms, out, err))
             return false;
     } else {
-        out->v = arena_try_alloc_array(base->arena, ix->names_count + 1, sizeof *out->v);
+        out->v = arena_try_alloc_array(base->arena, ix->names_count, sizeof *out->v);
         if (!out->v)
             return out_of_memory(err);
         for (size_t i = 0; i < ix->names_count; i++)

@@ -284,7 +284,7 @@ static struct strs block_metas(struct storage *st, struct arena *a)
 {
     struct tsdb *db = container_of(st, struct tsdb, base);
     struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
-    struct strs out = { .v = arena_alloc_array(a, l.n + 1, sizeof(struct str)) };
+    struct strs out = { .v = arena_alloc_array(a, l.n, sizeof(struct str)) };
     for (size_t i = 0; i < l.n; i++) {
         struct buf json = { 0 };
         block_meta_encode(&l.v[i]->meta, &json);

@@ -186,8 +186,8 @@ static struct tail_batch *add_batch(struct outline_reader *r, uint64_t ref, stru
 static void add_runs(struct outline_reader *r, uint64_t ref, struct labels ls)
 {
     const struct columns *c = &r->columns;
-    struct tail_sample *floats = arena_alloc_array(&r->piece, c->n + 1, sizeof *floats);
-    struct tail_histogram *histograms = arena_alloc_array(&r->piece, c->hn + 1, sizeof *histograms);
+    struct tail_sample *floats = arena_alloc_array(&r->piece, c->n, sizeof *floats);
+    struct tail_histogram *histograms = arena_alloc_array(&r->piece, c->hn, sizeof *histograms);
     for (size_t f = 0, h = 0; f < c->n || h < c->hn;) {
         struct tail_batch *b = add_batch(r, ref, ls);
         b->samples = floats + f;

@@ -133,13 +133,13 @@ static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
     const struct record *r = &t->record;
     arena_reset(&t->arena);
     if (r->type == RECORD_SERIES) {
-        struct tail_series *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_series *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_series){ r->series[i].ref, r->series[i].labels };
         out->series = v;
         out->series_count = r->n;
     } else if (r->type == RECORD_METADATA) {
-        struct tail_metadata *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_metadata *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_metadata){ r->metadata[i].ref, r->metadata[i].m };
         out->metadata = v;
@@ -147,19 +147,19 @@ static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
     } else if (!all) {
         return;
     } else if (r->type == RECORD_SAMPLES) {
-        struct tail_sample *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_sample *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_sample){ r->samples[i].ref, r->samples[i].t, f64_from_bits(r->samples[i].v) };
         out->samples = v;
         out->samples_count = r->n;
     } else if (r->type == RECORD_HISTOGRAMS || r->type == RECORD_FLOAT_HISTOGRAMS) {
-        struct tail_histogram *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_histogram *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_histogram){ r->histograms[i].ref, r->histograms[i].t, r->histograms[i].h, r->histograms[i].fh };
         out->histograms = v;
         out->histograms_count = r->n;
     } else if (r->type == RECORD_EXEMPLARS) {
-        struct tail_exemplar *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_exemplar *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_exemplar){ r->exemplars[i].ref, r->exemplars[i].e };
         out->exemplars = v;

@@ -47,7 +47,7 @@ bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a, struct tsd
 {
     struct block_list l = { 0 };
     bool ok = open_all(fs, dir, &l, err);
-    *out = arena_alloc_array(a, l.n + 1, sizeof **out);
+    *out = arena_alloc_array(a, l.n, sizeof **out);
     *n = l.n;
     for (size_t i = 0; i < l.n; i++)
         (*out)[i] = info_of(l.v[i], a);
@@ -83,7 +83,7 @@ static void finish_list(struct storage_count *v, size_t n, size_t limit, struct 
 {
     mem_sort(v, n, sizeof *v, storage_count_cmp);
     *out_n = n < limit ? n : limit;
-    *out = arena_alloc_array(a, *out_n + 1, sizeof **out);
+    *out = arena_alloc_array(a, *out_n, sizeof **out);
     for (size_t i = 0; i < *out_n; i++)
         (*out)[i] = (struct storage_count){ arena_str(a, v[i].name), v[i].value };
 }

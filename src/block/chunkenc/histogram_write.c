@@ -334,19 +334,19 @@ static void layout_set(struct histogram_chunk *c, const struct view *v)
     c->negative_spans = v->negative.spans_count;
     c->positive_buckets = v->positive.buckets;
     c->negative_buckets = v->negative.buckets;
-    c->spans = mem_alloc_array(spans + 1, sizeof *c->spans);
+    c->spans = mem_alloc_array(spans, sizeof *c->spans);
     if (c->positive_spans)
         memcpy(c->spans, v->positive.spans, c->positive_spans * sizeof *c->spans);
     if (c->negative_spans)
         memcpy(c->spans + c->positive_spans, v->negative.spans, c->negative_spans * sizeof *c->spans);
     c->custom_count = v->schema == HISTOGRAM_SCHEMA_CUSTOM ? v->custom_count : 0;
-    c->custom = mem_alloc_array(c->custom_count + 1, sizeof *c->custom);
+    c->custom = mem_alloc_array(c->custom_count, sizeof *c->custom);
     if (c->custom_count)
         memcpy(c->custom, v->custom, c->custom_count * sizeof *c->custom);
     if (c->is_float) {
-        c->columns = mem_alloc_array(buckets + 1, sizeof *c->columns);
+        c->columns = mem_alloc_array(buckets, sizeof *c->columns);
     } else {
-        c->buckets = mem_alloc_array(2 * buckets + 1, sizeof *c->buckets);
+        c->buckets = mem_alloc_array(2 * buckets, sizeof *c->buckets);
         c->bucket_deltas = c->buckets + buckets;
     }
 }
@@ -465,8 +465,8 @@ static struct side spread(struct arena *a, const struct side *side, const struct
                           size_t buckets, bool is_float)
 {
     struct side target = { .spans = spans, .spans_count = spans_count, .buckets = buckets };
-    int64_t *deltas = is_float ? NULL : arena_alloc_array(a, buckets + 1, sizeof *deltas);
-    double *absolute = is_float ? arena_alloc_array(a, buckets + 1, sizeof *absolute) : NULL;
+    int64_t *deltas = is_float ? NULL : arena_alloc_array(a, buckets, sizeof *deltas);
+    double *absolute = is_float ? arena_alloc_array(a, buckets, sizeof *absolute) : NULL;
     struct bucket_walk from, to;
     int64_t before = 0;
     walk_start(&from, side);
@@ -506,7 +506,7 @@ static void spans_push(struct side *s, struct histogram_span *spans, int64_t ind
 static struct side unite(struct arena *a, const struct side *x, const struct side *y)
 {
     struct side out = { 0 };
-    struct histogram_span *spans = arena_alloc_array(a, x->buckets + y->buckets + 1, sizeof *spans);
+    struct histogram_span *spans = arena_alloc_array(a, x->buckets + y->buckets, sizeof *spans);
     struct bucket_walk i, j;
     int64_t last = 0;
     walk_start(&i, x);
@@ -607,7 +607,7 @@ bool histogram_chunk_append(struct histogram_chunk *c, const struct histogram_sa
 
 static int64_t *dup_deltas(struct arena *a, const int64_t *v, size_t n)
 {
-    int64_t *out = arena_alloc_array(a, n + 1, sizeof *out);
+    int64_t *out = arena_alloc_array(a, n, sizeof *out);
     if (n)
         memcpy(out, v, n * sizeof *out);
     return out;
@@ -635,7 +635,7 @@ void histogram_chunk_last_int(const struct histogram_chunk *c, struct arena *a, 
 
 static double *dup_columns(struct arena *a, const struct xor_column *v, size_t n)
 {
-    double *out = arena_alloc_array(a, n + 1, sizeof *out);
+    double *out = arena_alloc_array(a, n, sizeof *out);
     for (size_t i = 0; i < n; i++)
         out[i] = f64_from_bits(v[i].v);
     return out;

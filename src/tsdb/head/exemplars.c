@@ -275,7 +275,7 @@ bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, 
     const struct ring_series *s;
     *n = 0;
     lock_take(&r->lock);
-    *out = arena_try_alloc_array(a, r->by_labels.count + 1, sizeof **out);
+    *out = arena_try_alloc_array(a, r->by_labels.count, sizeof **out);
     bool ok = *out != NULL;
     for (size_t i = 0; ok && (s = map_next(&r->by_labels, &i)) != NULL;) {
         if (!wanted(sets, sets_count, s->labels))

@@ -424,7 +424,7 @@ static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit,
         if (unique == 0 || v[unique - 1] != v[i])
             v[unique++] = v[i];
     }
-    out->v = arena_try_alloc_array(q->base.arena, unique + 1, sizeof *out->v);
+    out->v = arena_try_alloc_array(q->base.arena, unique, sizeof *out->v);
     if (!out->v)
         return out_of_memory(err);
     for (size_t i = 0; i < unique; i++)
@@ -440,7 +440,7 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
 {
     size_t n;
     struct index_entry **v = memindex_values(&q->h->index, name, &n);
-    out->v = arena_try_alloc_array(q->base.arena, (limit && limit < n ? limit : n) + 1, sizeof *out->v);
+    out->v = arena_try_alloc_array(q->base.arena, limit && limit < n ? limit : n, sizeof *out->v);
     for (size_t i = 0; out->v && i < n && (limit == 0 || out->n < limit); i++) {
         struct str text = memindex_text(&q->h->index, v[i]->value);
         bool wanted = true;
@@ -517,7 +517,7 @@ static bool head_label_names(struct querier *base, const struct matchers *ms, si
         ok = gather_syms(q, ms, (struct str){ 0 }, &v, &n, err);
     } else {
         const struct name_entry *e;
-        v = mem_alloc_array(q->h->index.names.count + 1, sizeof *v);
+        v = mem_alloc_array(q->h->index.names.count, sizeof *v);
         for (size_t i = 0; (e = map64_next(&q->h->index.names, &i)) != NULL;)
             v[n++] = e->name;
     }

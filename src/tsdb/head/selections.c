@@ -100,7 +100,7 @@ static bool renew(struct head *h, const struct matchers *ms, struct arena *a, st
 {
     ASSERT(one->next_id <= h->index.next_id); /* X1 of memindex.c */
     size_t newer = h->index.next_id - one->next_id;
-    if (newer > SELECTIONS_NEWER_MAX || !(*slots = arena_try_alloc_array(a, one->n + newer + 1, sizeof **slots)))
+    if (newer > SELECTIONS_NEWER_MAX || !(*slots = arena_try_alloc_array(a, one->n + newer, sizeof **slots)))
         return false;
     find_slots(h, one, *slots);
     size_t before = one->n;
