@@ -72,7 +72,6 @@ struct postings *postings_without(struct arena *a, struct postings *from, struct
     p->u.many.v = arena_alloc_array(a, 2, sizeof(struct postings *));
     p->u.many.v[0] = from;
     p->u.many.v[1] = drop;
-    p->u.many.n = 2;
     return p;
 }
 

@@ -2,6 +2,7 @@
 #include "given.h"
 
 #include "block/compact.h"
+#include "wire/crc.h"
 
 #define NAMED "block " ULID("A")
 
@@ -61,6 +62,20 @@ static void a_tombstone_counts_for_its_own_block_and_spares_the_reading(void **s
     blocks[0] = with_damage(blocks[0], "chunks/000001", 8 + 19 + 3);
     delete(blocks[0], "", 2, 5);
     assert_string_equal(merged(0, 10, plain), "a=1: 1=1|4=2|6=1|8=1");
+}
+
+static void a_chunk_that_a_tombstone_cuts_has_to_decode(void **state)
+{
+    (void)state;
+    given("a=1: 1=1 2=1");
+    const struct str path = STR("d/" ULID("A") "/chunks/000001"), old = file(path);
+    char *p = memcpy(arena_alloc(&w.arena, old.n), old.p, old.n);
+    p[9] = 9; /* its encoding, under a checksum that is right */
+    put_be32(p + old.n - 4, crc32c(0, p + 9, old.n - 13));
+    block_release(blocks[0]);
+    memfs_put(w.disk, path, str_of(p, old.n));
+    delete(blocks[0] = opened('A'), "", 2, 2);
+    assert_string_equal(merged(0, 10, plain), "!invalid chunk encoding \"<unknown>\" (9)");
 }
 
 static void who_keeps_all_is_told_of_a_chunk_outside(void **state)
@@ -219,6 +234,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CLAIM(series_of_all_blocks_come_in_order_each_once),
         CLAIM(a_tombstone_counts_for_its_own_block_and_spares_the_reading),
+        CLAIM(a_chunk_that_a_tombstone_cuts_has_to_decode),
         CLAIM(who_keeps_all_is_told_of_a_chunk_outside),
         CLAIM(series_may_be_merged_another_way_and_rewritten),
         CLAIM(a_merge_ends_at_a_fault_and_when_it_is_told_to),
