@@ -39,8 +39,6 @@ struct merge {
     struct arena postings_arena, arena;
     struct chunk_list found, settled, rewritten;
     const struct compact_options *options;
-    struct block_chunk *chunks;
-    size_t chunks_capacity;
     int64_t mint, maxt; /* closed */
     struct block_writer writer;
 };
@@ -50,6 +48,7 @@ struct merge {
 /* Its current symbol is the next of the merged ones. */
 static bool pass_symbol(const struct merge *m, struct source *s, struct err *err)
 {
+    ASSERT(s->symbols_merged < s->block->index.symbols_count);
     const struct str passed = s->symbol;
     if (s->numbers)
         s->numbers[s->symbols_merged] = u32_from_size(m->texts_count);
@@ -80,6 +79,7 @@ static bool merge_symbols(struct merge *m, struct err *err)
         for (struct source *s = m->v; s < m->v + m->n; s++)
             if (s->symbol.p && str_eq(s->symbol, least) && !pass_symbol(m, s, err))
                 return false;
+        ASSERT(m->texts_count < total); /* C1: each is at least one block's */
         m->texts[m->texts_count++] = least;
     }
 }
@@ -165,6 +165,7 @@ static bool open_sources(struct merge *m, struct err *err)
 
 static bool take_chunks(struct merge *m, struct source *s, struct err *err)
 {
+    ASSERT(s->more);
     const struct intervals *gone = tombstones_get(&s->tombstones->t, s->all->at);
     const size_t before = m->found.n;
     for (size_t i = 0; i < s->series.chunks_count; i++) {
@@ -194,12 +195,7 @@ static bool write_series(struct merge *m, const struct source *labels, struct er
     if (!chunks_settle_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt, RAW_MERGE_LIMITS, &m->settled, err) ||
         (o->rewrite && !o->rewrite(o->arg, &m->settled, &m->rewritten, err)))
         return false;
-    MEM_RESERVE(m->chunks, m->chunks_capacity, chunks->n);
-    for (size_t i = 0; i < chunks->n; i++) {
-        const struct encoded_chunk *c = &chunks->v[i];
-        m->chunks[i] = (struct block_chunk){ c->mint, c->maxt, { c->encoding, c->bytes } };
-    }
-    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, m->chunks, chunks->n, err);
+    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, chunks->v, chunks->n, err);
 }
 
 /* The least series of all sources; its chunks of every source that has it. */
@@ -254,7 +250,6 @@ static void merge_deinit(struct merge *m)
     }
     mem_free(m->v);
     mem_free(m->texts);
-    mem_free(m->chunks);
     chunk_list_deinit(&m->found);
     chunk_list_deinit(&m->settled);
     chunk_list_deinit(&m->rewritten);

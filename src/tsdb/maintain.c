@@ -24,6 +24,7 @@ static bool stopped(const _Atomic bool *stop)
 static void write_waiting(struct tsdb *db)
 {
     struct head *h = &db->head;
+    ASSERT(h->has_wal);
     struct err err = { 0 };
     bool ok = wal_maintain(&h->wal, &err);
     if (h->has_wbl)
@@ -71,7 +72,7 @@ static bool cut_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
     counter_add(&db->stats.compactions_triggered, 1);
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
     struct stopwatch w = stopwatch_start();
-    bool ok = head_write_block(h, tsdb_dir(db), mint, maxt, &meta, &written, &err) && (!written || tsdb_reload(db, &err));
+    bool ok = head_write_block(h, tsdb_dir(db), &meta, &written, &err) && (!written || tsdb_reload(db, &err));
     if (ok) {
         counter_add(&db->stats.compactions, written);
         histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
@@ -139,7 +140,7 @@ static uint32_t *map_all_ooo(struct head *h, uint32_t n, bool *any)
 /* The first counts[slot] chunks of each series are in blocks now. */
 static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
 {
-    int64_t mint = INT64_MAX, maxt = INT64_MIN;
+    struct wal_bounds left = WAL_BOUNDS_NONE;
     for (uint32_t slot = 0, slots = head_slots(h); slot < slots; slot++) {
         struct head_series *s = head_at(h, slot);
         if (series_ref_load(s) == 0)
@@ -148,22 +149,19 @@ static void drop_ooo(struct head *h, const uint32_t *counts, uint32_t n)
         lock_take(lock);
         struct series_extra *x = s->extra;
         if (x && slot < n && counts[slot]) {
+            ASSERT(counts[slot] <= x->ooo_chunks_count); /* none leaves elsewhere, and a series that has some does not die */
             memmove(x->ooo_chunks, x->ooo_chunks + counts[slot],
                     (x->ooo_chunks_count - counts[slot]) * sizeof *x->ooo_chunks);
             x->ooo_chunks_count -= counts[slot];
         }
-        for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
-            mint = x->ooo_chunks[i].mint < mint ? x->ooo_chunks[i].mint : mint;
-            maxt = x->ooo_chunks[i].maxt > maxt ? x->ooo_chunks[i].maxt : maxt;
-        }
-        if (x && x->ooo.n) {
-            mint = x->ooo.v[0].t < mint ? x->ooo.v[0].t : mint;
-            maxt = x->ooo.v[x->ooo.n - 1].t > maxt ? x->ooo.v[x->ooo.n - 1].t : maxt;
-        }
+        for (size_t i = 0; x && i < x->ooo_chunks_count; i++)
+            wal_bounds_join(&left, (struct wal_bounds){ x->ooo_chunks[i].mint, x->ooo_chunks[i].maxt });
+        if (x && x->ooo.n)
+            wal_bounds_join(&left, (struct wal_bounds){ x->ooo.v[0].t, x->ooo.v[x->ooo.n - 1].t });
         lock_give(lock);
     }
-    atomic_store(&h->ooo_mint, mint);
-    atomic_store(&h->ooo_maxt, maxt);
+    atomic_store(&h->ooo_mint, left.mint);
+    atomic_store(&h->ooo_maxt, left.maxt);
 }
 
 static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t maxt, struct err *err)
@@ -174,7 +172,7 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, int64_t mint, int64_t
         struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + h->o.block_ms);
         bool written = false;
         meta.from_out_of_order = true;
-        ok = head_write_ooo_block(h, tsdb_dir(db), t, t + h->o.block_ms, &meta, &written, err);
+        ok = head_write_block(h, tsdb_dir(db), &meta, &written, err);
         counter_add(&db->stats.compactions, ok && written);
         block_meta_deinit(&meta);
     }
@@ -243,6 +241,7 @@ static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
 static bool any_overlap(struct block *const *v, size_t n)
 {
     for (size_t i = 1; i < n; i++) {
+        ASSERT(v[i - 1]->meta.mint <= v[i]->meta.mint);
         if (v[i]->meta.mint < v[i - 1]->meta.maxt)
             return true;
     }
@@ -251,6 +250,7 @@ static bool any_overlap(struct block *const *v, size_t n)
 
 static bool merge_some(struct tsdb *db, wall_ms now, struct block **v, size_t n, const _Atomic bool *stop)
 {
+    ASSERT(n > 0);
     struct ulid ulid = tsdb_new_ulid(db, now);
     struct block_meta meta;
     struct err err = { 0 };
@@ -305,8 +305,10 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
         metas[candidates++] = &all.v[i]->meta;
     }
     size_t n = plan_compaction(metas, candidates, &db->ranges, !db->o.no_overlap_compaction, picked);
-    for (size_t i = 0; i < n; i++)
-        v[i] = v[picked[i]]; /* picked ascends: nothing is overwritten before it is read */
+    for (size_t i = 0; i < n; i++) {
+        ASSERT(picked[i] >= i && picked[i] < candidates); /* so nothing is overwritten before it is read */
+        v[i] = v[picked[i]];
+    }
     bool done = n > 0 && merge_some(db, now, v, n, stop);
     mem_free(metas);
     mem_free(picked);

@@ -61,24 +61,31 @@ static void stop_reading(struct tsdb_tail *t)
 
 static bool open_reader(struct tsdb_tail *t, struct str dir, uint32_t first, uint32_t last, uint64_t offset, struct err *err)
 {
+    ASSERT(!t->reading);
     t->reading = wal_reader_open(&t->reader, t->db->fs, dir, first, last, offset, err);
     return t->reading;
+}
+
+static bool is_damage(const struct err *err) /* T5 */
+{
+    return err->code == ERR_CORRUPT || err->code == ERR_NOT_FOUND;
 }
 
 static bool begin_checkpoint(struct tsdb_tail *t, uint32_t number, struct err *err)
 {
     struct wal_segments s = { 0 };
     struct str dir = path_set(&t->dir, "%s", CHECKPOINT_PATH(wal_dir(t), number).p);
-    t->has_checkpoint = t->in_checkpoint = true;
     t->checkpoint = number;
     bool ok = wal_segments_list(t->db->fs, dir, &s, err) && (s.n == 0 || open_reader(t, dir, s.v[0], s.v[s.n - 1], 0, err));
-    t->in_checkpoint = !ok || t->reading;
+    t->has_checkpoint = ok || is_damage(err); /* else it is tried again */
+    t->in_checkpoint = ok ? t->reading : t->has_checkpoint;
     wal_segments_deinit(&s);
     return ok;
 }
 
 static bool begin_outline(struct tsdb_tail *t, struct err *err)
 {
+    ASSERT(!t->outline);
     struct tsdb *db = t->db;
     struct buf bytes = { 0 };
     struct outline o;
@@ -115,18 +122,24 @@ static bool begin(struct tsdb_tail *t, struct err *err)
     return begin_outline(t, err); /* it was cut just now */
 }
 
+static bool is_empty(const struct tail_batch *b)
+{
+    return b->series_count + b->samples_count + b->histograms_count + b->exemplars_count + b->metadata_count == 0;
+}
+
 static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
 {
+    ASSERT(is_empty(out));
     const struct record *r = &t->record;
     arena_reset(&t->arena);
     if (r->type == RECORD_SERIES) {
-        struct tail_series *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_series *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_series){ r->series[i].ref, r->series[i].labels };
         out->series = v;
         out->series_count = r->n;
     } else if (r->type == RECORD_METADATA) {
-        struct tail_metadata *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_metadata *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_metadata){ r->metadata[i].ref, r->metadata[i].m };
         out->metadata = v;
@@ -134,29 +147,24 @@ static void fill(struct tsdb_tail *t, bool all, struct tail_batch *out)
     } else if (!all) {
         return;
     } else if (r->type == RECORD_SAMPLES) {
-        struct tail_sample *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_sample *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_sample){ r->samples[i].ref, r->samples[i].t, f64_from_bits(r->samples[i].v) };
         out->samples = v;
         out->samples_count = r->n;
     } else if (r->type == RECORD_HISTOGRAMS || r->type == RECORD_FLOAT_HISTOGRAMS) {
-        struct tail_histogram *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_histogram *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_histogram){ r->histograms[i].ref, r->histograms[i].t, r->histograms[i].h, r->histograms[i].fh };
         out->histograms = v;
         out->histograms_count = r->n;
     } else if (r->type == RECORD_EXEMPLARS) {
-        struct tail_exemplar *v = arena_alloc_array(&t->arena, r->n + 1, sizeof *v);
+        struct tail_exemplar *v = arena_alloc_array(&t->arena, r->n, sizeof *v);
         for (size_t i = 0; i < r->n; i++)
             v[i] = (struct tail_exemplar){ r->exemplars[i].ref, r->exemplars[i].e };
         out->exemplars = v;
         out->exemplars_count = r->n;
     }
-}
-
-static bool is_empty(const struct tail_batch *b)
-{
-    return b->series_count + b->samples_count + b->histograms_count + b->exemplars_count + b->metadata_count == 0;
 }
 
 /* Whether the record would give nothing: what is read only for its series is mostly samples. */
@@ -170,6 +178,7 @@ static bool is_idle(const struct tsdb_tail *t, struct str packed)
  * as it is, without items. */
 static bool next_record(struct tsdb_tail *t, bool all, bool *got, bool *ended, struct err *err)
 {
+    ASSERT(t->reading && !t->outline); /* T4: the outline comes first */
     struct str bytes;
     uint32_t live_segment;
     uint64_t written;
@@ -251,6 +260,7 @@ static enum step step_in_log(struct tsdb_tail *t, struct tail_batch *out, struct
     bool got, ended, all = !t->in_checkpoint && tail_place_cmp(out->at, t->start) >= 0;
     if (!next_record(t, all, &got, &ended, err))
         return STEP_FAILED;
+    ASSERT(!got || !ended);
     if (ended)
         advance(t);
     if (!got)
@@ -286,7 +296,7 @@ static bool tsdb_tail_next(struct tail *base, struct tail_batch *out, bool *got,
     enum step last = STEP_AGAIN;
     for (unsigned idle = 0; last == STEP_AGAIN && idle < IDLE_RECORDS; idle++) {
         last = step(t, out, err);
-        if (last == STEP_FAILED && (err->code == ERR_CORRUPT || err->code == ERR_NOT_FOUND)) {
+        if (last == STEP_FAILED && is_damage(err)) {
             last = leave_out(t, err) ? STEP_AGAIN : STEP_END;
             out->next = place_now(t);
             *err = (struct err){ 0 };

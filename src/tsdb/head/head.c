@@ -13,6 +13,7 @@
 
 void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
 {
+    ASSERT(o->block_ms > 0);
     memset(h, 0, sizeof *h);
     h->fs = o->fs;
     h->o = *o;
@@ -30,7 +31,7 @@ void head_init(struct head *h, const struct tsdb_options *o, struct str dir)
     lock_init(&h->pools_lock);
     rwlock_init(&h->committing);
     pool_init(&h->pool);
-    memindex_init(&h->index, &h->pool);
+    memindex_init(&h->index);
     selections_init(&h->selections);
     recents_init(&h->recents);
     for (size_t i = 0; i < STRIPES; i++)
@@ -44,8 +45,7 @@ void series_extra_free(struct series_extra *x)
         return;
     histogram_chunk_deinit(&x->histogram);
     raw_samples_deinit(&x->ooo);
-    if (x->ooo_memory_ready)
-        arena_deinit(&x->ooo_memory);
+    arena_deinit(&x->ooo_memory);
     mem_free(x->ooo_chunks);
     intervals_deinit(&x->gone);
     mem_free(x->metadata);
@@ -61,6 +61,7 @@ void series_extra_free(struct series_extra *x)
 /* Records are met in no order, so they lie in huge pages. In a small head a page becomes one only when it is full. */
 static void add_segment(struct head *h, size_t segment)
 {
+    ASSERT(segment == 0 || h->segments[segment - 1]); /* H1: they are made in order, and stay */
     bool opens = segment % SEGMENTS_PER_HUGE == 0, fills = (segment + 1) % SEGMENTS_PER_HUGE == 0;
     struct head_series *s = opens ? mem_alloc_aligned(MEM_HUGE_BYTES, MEM_HUGE_BYTES) : h->segments[segment - 1] + SERIES_PER_SEGMENT;
     if (segment < SEGMENTS_LARGE ? fills : opens)
@@ -141,6 +142,7 @@ void head_observe_times(struct head *h, int64_t mint, int64_t maxt)
 
 void head_observe_ooo_times(struct head *h, int64_t mint, int64_t maxt)
 {
+    ASSERT(mint <= maxt);
     lower(&h->ooo_mint, mint);
     raise(&h->ooo_maxt, maxt);
 }
@@ -169,8 +171,10 @@ int64_t head_lowest(struct head *h)
 
 struct series_extra *series_extra(struct head_series *s)
 {
-    if (!s->extra)
+    if (!s->extra) {
         s->extra = MEM_NEW(struct series_extra);
+        arena_init(&s->extra->ooo_memory, ARENA_NO_LIMIT);
+    }
     return s->extra;
 }
 
@@ -221,6 +225,7 @@ static struct head_series *create(struct head *h, struct labels ls, uint32_t has
     if (ls.n > UINT16_MAX || h->index.next_id >= UINT32_MAX - 1 || !take_slot(h, slot))
         return NULL;
     struct head_series *s = head_at(h, *slot);
+    ASSERT(s->ref == 0 && !s->labels); /* H1: the slot is nobody's */
     uint64_t own_ref = ref ? ref : h->next_ref;
     if (own_ref >= h->next_ref)
         h->next_ref = own_ref + 1;
@@ -242,6 +247,7 @@ static struct head_series *create(struct head *h, struct labels ls, uint32_t has
 struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make, bool *created,
                                     uint32_t *slot)
 {
+    ASSERT(make || ref == 0);
     uint32_t hash = labels_hash32(ls);
     *created = false;
     rwlock_take_read(&h->index_lock);
@@ -269,10 +275,7 @@ struct labels series_labels_in(const struct head *h, const struct head_series *s
     return (struct labels){ v, s->labels_count };
 }
 
-bool series_labels(const struct head *h, const struct head_series *s, struct arena *a, struct labels *out)
+struct labels series_labels(const struct head *h, const struct head_series *s, struct arena *a)
 {
-    struct label *v = arena_try_alloc(a, s->labels_count * sizeof *v);
-    if (v)
-        *out = series_labels_in(h, s, v);
-    return v != NULL;
+    return series_labels_in(h, s, arena_alloc_array(a, s->labels_count, sizeof(struct label)));
 }

@@ -45,6 +45,7 @@ static void update_watermark(struct isolation *iso)
 
 static void add(struct isolation_user **list, struct isolation_user *u)
 {
+    ASSERT(*list != u);
     u->prev = NULL;
     u->next = *list;
     if (*list)
@@ -54,6 +55,8 @@ static void add(struct isolation_user **list, struct isolation_user *u)
 
 static void take_out(struct isolation_user **list, struct isolation_user *u)
 {
+    ASSERT(u->prev ? u->prev->next == u : *list == u);
+    ASSERT(!u->next || u->next->prev == u);
     if (u->prev)
         u->prev->next = u->next;
     else
@@ -113,18 +116,18 @@ uint32_t isolation_commit_begin(struct isolation *iso)
         iso->next_commit = 1;
     iso->open[iso->open_count++] = commit;
     lock_give(&iso->lock);
+    ASSERT(commit != 0);
     return commit;
 }
 
 void isolation_commit_end(struct isolation *iso, uint32_t commit)
 {
     lock_take(&iso->lock);
-    for (uint32_t i = 0; i < iso->open_count; i++) {
-        if (iso->open[i] == commit) {
-            iso->open[i] = iso->open[--iso->open_count];
-            break;
-        }
-    }
+    uint32_t i = 0;
+    while (i < iso->open_count && iso->open[i] != commit)
+        i++;
+    ASSERT(i < iso->open_count); /* it was begun, and ends once */
+    iso->open[i] = iso->open[--iso->open_count];
     update_watermark(iso);
     lock_give(&iso->lock);
 }
@@ -157,24 +160,25 @@ bool isolation_appenders_gone(struct isolation *iso, uint64_t epoch)
     return gone(iso, &iso->appenders, epoch);
 }
 
-bool isolation_no_reader_below(struct isolation *iso, uint64_t epoch, int64_t mint)
+/* Nobody of the list who came in `epoch` or before is at a time below mint. */
+static bool none_below(struct isolation *iso, struct isolation_user *const *list, uint64_t epoch, int64_t mint)
 {
     bool none = true;
     lock_take(&iso->lock);
-    for (const struct isolation_user *u = iso->readers; u && none; u = u->next)
+    for (const struct isolation_user *u = *list; u && none; u = u->next)
         none = u->epoch > epoch || u->mint >= mint;
     lock_give(&iso->lock);
     return none;
 }
 
+bool isolation_no_reader_below(struct isolation *iso, uint64_t epoch, int64_t mint)
+{
+    return none_below(iso, &iso->readers, epoch, mint);
+}
+
 bool isolation_no_appender_below(struct isolation *iso, int64_t mint)
 {
-    bool none = true;
-    lock_take(&iso->lock);
-    for (const struct isolation_user *u = iso->appenders; u && none; u = u->next)
-        none = u->mint >= mint;
-    lock_give(&iso->lock);
-    return none;
+    return none_below(iso, &iso->appenders, UINT64_MAX, mint);
 }
 
 size_t isolation_appenders_count(struct isolation *iso)

@@ -40,6 +40,8 @@ static void file_free(struct mapper *m, struct mapper_file *f)
 /* An empty one, behind the others. */
 static struct mapper_file *add_file(struct mapper *m, uint32_t number)
 {
+    ASSERT(m->files_count == 0 || m->files[m->files_count - 1]->finished); /* M1 */
+    ASSERT(m->pending.n == 0); /* M1: that is the tail of the file before */
     struct mapper_file *f = MEM_NEW(struct mapper_file);
     f->number = number;
     f->size = HEAD_HEADER_BYTES;
@@ -50,6 +52,7 @@ static struct mapper_file *add_file(struct mapper *m, uint32_t number)
 
 static bool map_file(struct mapper *m, struct mapper_file *f, struct err *err)
 {
+    ASSERT(f->finished); /* M1 */
     return f->map.p || m->fs->map(m->fs, f->file, &f->map, err);
 }
 
@@ -80,7 +83,7 @@ static bool list_files(struct mapper *m, struct err *err)
         if (!name_number(name, &number))
             continue;
         struct mapper_file *f = add_file(m, number);
-        f->finished = f->synced = true;
+        f->finished = true;
         ok = m->fs->open(m->fs, p, FS_READ, &f->file, err) && m->fs->size(m->fs, f->file, &f->size, err);
     }
     mem_sort(m->files, m->files_count, sizeof(struct mapper_file *), by_number);
@@ -198,7 +201,6 @@ static bool walk_file(const struct mapper_file *f, mapped_visit *visit, void *ar
             return err_set(err, ERR_CORRUPT, "checksum mismatch expected:%x, actual:%x", want, got);
         k.encoding = encoding & (uint8_t)~OUT_OF_ORDER_BIT;
         k.out_of_order = encoding & OUT_OF_ORDER_BIT;
-        k.samples = get_be16(bytes.p);
         visit(arg, &k);
         at += length + 4;
     }
@@ -222,6 +224,7 @@ bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad
 
 bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err)
 {
+    ASSERT(m->pending.n == 0); /* at a start, before any chunk is written */
     bool ok = true;
     while (ok && m->files_count && m->files[m->files_count - 1]->number >= number) {
         struct mapper_file *f = m->files[--m->files_count];
@@ -244,6 +247,7 @@ static bool flush(struct mapper *m, struct err *err)
     struct mapper_file *f = open_file(m);
     if (!f || m->pending.n == 0)
         return true;
+    ASSERT(f->file != NULL); /* while it has none the mapper is stalled */
     m->stalled = !m->fs->write(m->fs, f->file, f->size, m->pending.p, m->pending.n, err);
     if (m->stalled) {
         m->skip = SKIP;
@@ -269,6 +273,7 @@ static uint32_t next_number(const struct mapper *m)
 /* The file with its header, by its name on disk; all of that or nothing. */
 static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file, struct err *err)
 {
+    ASSERT(!m->read_only);
     uint8_t head[HEAD_HEADER_BYTES] = { 0 };
     struct err ignored;
     struct fs *fs = m->fs;
@@ -283,9 +288,8 @@ static bool begin_file(struct mapper *m, uint32_t number, struct fs_file **file,
     if (!ok && *file) {
         fs->close(fs, *file);
         *file = NULL;
-        if (!fs->remove(fs, unbegun, &ignored) && !fs->remove(fs, final, &ignored)) {
-            /* By its first name it is removed at the next opening; by its last it is whole. */
-        }
+        if (!fs->remove(fs, unbegun, &ignored)) /* by its first name it is removed at the next opening; by its last it is whole */
+            (void)!fs->remove(fs, final, &ignored);
     }
     return ok;
 }
@@ -296,12 +300,12 @@ static bool cut(struct mapper *m, struct err *err)
     struct mapper_file *old = open_file(m);
     uint32_t number = next_number(m);
     struct fs_file *file;
-    if (m->read_only || !flush(m, err) || (old && !old->synced && !m->fs->sync(m->fs, old->file, err)))
+    if (m->read_only || !flush(m, err) || (old && !m->fs->sync(m->fs, old->file, err)))
         return false;
     if (!begin_file(m, number, &file, err))
         return false;
     if (old)
-        old->finished = old->synced = true;
+        old->finished = true;
     add_file(m, number)->file = file;
     m->cut_next = false;
     return true;
@@ -309,6 +313,7 @@ static bool cut(struct mapper *m, struct err *err)
 
 uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str bytes)
 {
+    ASSERT(!(c->encoding & OUT_OF_ORDER_BIT));
     struct err ignored = { 0 };
     lock_take(&m->lock);
     struct mapper_file *f = open_file(m);
@@ -321,6 +326,7 @@ uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str
         }
         f = open_file(m);
     }
+    ASSERT(f->size >= HEAD_HEADER_BYTES); /* M2 */
     struct buf *b = &m->pending;
     uint64_t ref = (uint64_t)f->number << 32 | (f->size + b->n);
     size_t from = b->n;
@@ -344,18 +350,13 @@ bool mapper_flush(struct mapper *m, struct err *err)
     lock_take(&m->lock);
     struct mapper_file *f = open_file(m);
     bool ok = !f || ((f->file || begin_file(m, f->number, &f->file, err)) && flush(m, err));
-    for (size_t i = 0; i < m->files_count; i++) {
-        struct mapper_file *k = m->files[i];
-        struct err ignored;
-        if (k->finished && !k->synced)
-            k->synced = m->fs->sync(m->fs, k->file, &ignored);
-    }
     lock_give(&m->lock);
     return ok;
 }
 
 bool mapper_watch(struct mapper *m)
 {
+    ASSERT(!m->read_only);
     uint8_t mark[HEAD_HEADER_BYTES + 1] = { [4] = HEAD_VERSION, [HEAD_HEADER_BYTES] = 0xff };
     bool removed = false, cut_short = false;
     put_be32(mark, HEAD_MAGIC);
@@ -473,7 +474,7 @@ bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *e
     }
     const struct fs_map map = f->map; /* another reader may map it any time */
     lock_give(&m->lock);
-    if (in_memory || !ok)
+    if (in_memory)
         return ok;
     if (!map.p)
         return read_file(m, f, at, scratch, encoding, bytes, err);

@@ -18,6 +18,7 @@
 
 static void id_list_push(struct id_list *l, uint32_t id)
 {
+    ASSERT(l->n == 0 || id_list_at(l)[l->n - 1] <= id); /* X1; a damaged log may give a series a pair twice */
     if (l->capacity == 0 && l->n < ARRAY_LEN(l->u.few)) {
         l->u.few[l->n++] = id;
         return;
@@ -25,13 +26,9 @@ static void id_list_push(struct id_list *l, uint32_t id)
     if (l->n >= l->capacity) {
         /* A quarter of slack: most lists of a steady head do not grow again. */
         uint32_t capacity = l->n < 16 ? l->n * 2 : l->n + l->n / 4;
-        uint32_t *v = l->capacity ? l->u.many : NULL;
-        if (!v) {
-            v = mem_realloc(NULL, capacity * sizeof *v);
-            memcpy(v, l->u.few, l->n * sizeof *v);
-        } else {
-            v = mem_realloc_array(v, capacity, sizeof *v);
-        }
+        uint32_t *v = mem_realloc_array(l->capacity ? l->u.many : NULL, capacity, sizeof *v);
+        if (l->capacity == 0)
+            memcpy(v, l->u.few, sizeof l->u.few);
         l->u.many = v;
         l->capacity = capacity;
     }
@@ -70,9 +67,9 @@ static void id_list_filter(const struct memindex *ix, struct id_list *l)
 
 static const struct postings_source_ops source_ops;
 
-void memindex_init(struct memindex *ix, struct pool *pool)
+void memindex_init(struct memindex *ix)
 {
-    *ix = (struct memindex){ .source = { &source_ops }, .pool = pool, .symbols = symtab_new() };
+    *ix = (struct memindex){ .source = { &source_ops }, .symbols = symtab_new() };
     lock_init(&ix->values_lock);
 }
 
@@ -139,6 +136,7 @@ uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cu
 
 static void table_put(struct memindex *ix, uint32_t hash, uint32_t slot)
 {
+    ASSERT(slot != 0); /* which marks a free place */
     size_t mask = ix->table_capacity - 1, at = home(ix, hash);
     while (ix->table[at].slot)
         at = (at + 1) & mask;
@@ -160,6 +158,7 @@ static void table_add(struct memindex *ix, uint32_t hash, uint32_t slot)
     }
     table_put(ix, hash, slot);
     ix->table_count++;
+    ASSERT(4 * ix->table_count <= 3 * ix->table_capacity); /* X3: so every probe ends */
 }
 
 static void table_remove(struct memindex *ix, uint32_t hash, uint32_t slot)
@@ -195,6 +194,7 @@ static void page_set(struct memindex *ix, uint32_t id, uint32_t slot)
     }
     if (!ix->pages[page])
         ix->pages[page] = mem_alloc_array(PAGE_IDS, sizeof(uint32_t));
+    ASSERT(ix->pages[page][id % PAGE_IDS] == 0); /* X1: no id is given twice */
     ix->pages[page][id % PAGE_IDS] = slot;
     ix->page_used[page]++;
 }
@@ -202,6 +202,7 @@ static void page_set(struct memindex *ix, uint32_t id, uint32_t slot)
 static void page_clear(struct memindex *ix, uint32_t id)
 {
     size_t page = id / PAGE_IDS;
+    ASSERT(ix->page_used[page] > 0);
     ix->pages[page][id % PAGE_IDS] = 0;
     if (--ix->page_used[page] == 0 && page != ix->next_id / PAGE_IDS) {
         mem_free(ix->pages[page]);
@@ -233,14 +234,8 @@ void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pai
     for (size_t i = 0; i < ls.n; i++) {
         if (intern_recent(ix, i, &ls.v[i], &pairs[i]))
             continue;
-        size_t before = symtab_count(ix->symbols);
         pairs[i].name = symtab_intern(ix->symbols, ls.v[i].name);
-        if (symtab_count(ix->symbols) != before)
-            ix->text_bytes += ls.v[i].name.n;
-        before = symtab_count(ix->symbols);
         pairs[i].value = symtab_intern(ix->symbols, ls.v[i].value);
-        if (symtab_count(ix->symbols) != before)
-            ix->text_bytes += ls.v[i].value.n;
         if (i < RECENT_PAIRS)
             ix->recent[i] = (struct recent_pair){ .pair = pairs[i], .known = true };
     }
@@ -250,13 +245,8 @@ void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs,
 {
     forget_recent(ix);
     for (size_t i = 0; i < n; i++) {
-        sym both[2] = { pairs[i].name, pairs[i].value };
-        for (int k = 0; k < 2; k++) {
-            size_t bytes = memindex_text(ix, both[k]).n, before = symtab_count(ix->symbols);
-            symtab_release(ix->symbols, both[k]);
-            if (symtab_count(ix->symbols) != before)
-                ix->text_bytes -= bytes;
-        }
+        symtab_release(ix->symbols, pairs[i].name);
+        symtab_release(ix->symbols, pairs[i].value);
     }
 }
 
@@ -287,8 +277,7 @@ static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
 
 uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n)
 {
-    if (ix->next_id == UINT32_MAX)
-        return UINT32_MAX;
+    ASSERT(ix->next_id < UINT32_MAX); /* X1 */
     uint32_t id = ix->next_id++;
     table_add(ix, hash, slot + 1);
     page_set(ix, id, slot + 1);
@@ -309,6 +298,7 @@ uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash, const s
 
 void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash, const struct sym_pair *pairs, size_t n)
 {
+    ASSERT(memindex_slot(ix, id) == slot + 1);
     table_remove(ix, hash, slot + 1);
     page_clear(ix, id);
     for (size_t i = 0; i < n; i++) {
@@ -370,6 +360,7 @@ void memindex_sweep(struct memindex *ix)
         }
     } while (empty);
     id_list_filter(ix, &ix->all);
+    ASSERT(ix->all.n == ix->table_count); /* X2 */
     ix->dirty_count = 0;
 }
 
@@ -385,6 +376,7 @@ static int by_value(const void *x, const void *y, void *arg)
 /* Sorts what was added since the last time and merges it in. */
 static void merge_values(struct memindex *ix, struct name_entry *n)
 {
+    ASSERT(n->merged <= n->count);
     size_t fresh = n->count - n->merged, i = 0, j = 0, k = 0;
     if (fresh == 0)
         return;

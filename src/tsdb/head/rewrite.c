@@ -30,6 +30,7 @@ static void put(struct rewriting *r)
 
 static void put_samples(struct rewriting *r, uint64_t ref, const struct raw_samples *samples)
 {
+    ASSERT(r->record.n == 0);
     int64_t t0 = 0;
     for (size_t i = 0; i < samples->n; i++) {
         const struct raw_sample *x = &samples->v[i];
@@ -66,28 +67,21 @@ static void put_mapped(struct rewriting *r, uint64_t ref, uint64_t chunk_ref)
 static void put_series(struct rewriting *r, struct head_series *s, uint32_t slot)
 {
     struct lock *lock = &head_stripe(r->h, s)->lock;
-    struct series_view v;
-    struct labels labels;
     rwlock_take_read(&r->h->index_lock);
-    bool ok = series_labels(r->h, s, &r->arena, &labels);
-    record_series_begin(&r->record);
-    if (ok)
-        record_series_item(&r->record, s->ref, labels);
+    record_begin(&r->record, RECORD_SERIES);
+    record_series_item(&r->record, s->ref, series_labels(r->h, s, &r->arena));
     rwlock_give_read(&r->h->index_lock);
-    if (!ok || !series_look(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena, &v)) {
-        r->ok = err_set(r->err, ERR_LIMIT, "out of memory");
-        return;
-    }
+    const struct series_view v = series_look(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena);
     put(r);
     for (size_t i = 0; i < v.full_count; i++)
         put_mapped(r, s->ref, v.full[i].ref);
     if (v.open_encoding != CHUNK_NONE)
         put_chunk(r, s->ref, &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
-    record_tombstones_begin(&r->record);
-    for (size_t i = 0; i < v.gone_count; i++)
-        record_tombstone_item(&r->record, s->ref, v.gone[i]);
+    record_begin(&r->record, RECORD_TOMBSTONES);
+    for (size_t i = 0; i < v.gone.n; i++)
+        record_tombstone_item(&r->record, s->ref, v.gone.v[i]);
     put(r);
-    record_metadata_begin(&r->record);
+    record_begin(&r->record, RECORD_METADATA);
     lock_take(lock);
     if (s->extra && s->extra->metadata)
         record_metadata_item(&r->record, s->ref, s->extra->metadata);
@@ -104,7 +98,7 @@ static void put_late(struct rewriting *r, struct head_series *s, uint32_t slot)
     const struct series_extra *x = s->extra;
     for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
         put_mapped(r, s->ref, x->ooo_chunks[i].ref);
-        record_markers_begin(&r->record);
+        record_begin(&r->record, RECORD_MMAP_MARKERS);
         record_marker_item(&r->record, s->ref, x->ooo_chunks[i].ref);
         put(r);
     }
@@ -140,6 +134,7 @@ static void put_each(struct rewriting *r, void (*put_one)(struct rewriting *r, s
 
 static bool finish(struct rewriting *r)
 {
+    ASSERT(r->record.n == 0); /* all was put */
     raw_samples_deinit(&r->samples);
     buf_deinit(&r->chunk);
     buf_deinit(&r->record);
@@ -157,6 +152,7 @@ bool head_rewrite(struct head *h, struct wal *out, int64_t mint, struct err *err
 
 bool head_rewrite_wbl(struct head *h, struct err *err)
 {
+    ASSERT(h->has_wbl);
     struct rewriting r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
     const uint32_t segment = atomic_load(&h->wbl.current_segment);
     put_each(&r, put_late);

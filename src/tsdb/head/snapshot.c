@@ -53,6 +53,7 @@ static bool find_last(struct head *h, struct snapshot_place *place, struct path 
 
 void head_snapshots_remove(struct head *h)
 {
+    ASSERT(!h->o.read_only);
     struct snapshot_place place;
     struct path path = { 0 };
     struct err err = { 0 };
@@ -81,6 +82,7 @@ static bool put(struct writer *w, struct err *err)
 
 static void put_open_chunk(struct buf *b, const struct head_series *s, struct arena *a)
 {
+    ASSERT(s->open != OPEN_NONE);
     const struct histogram_chunk *c = s->open == OPEN_HISTOGRAM ? &s->extra->histogram : NULL;
     buf_be64(b, (uint64_t)s->chunk_mint);
     buf_be64(b, (uint64_t)s->floats.t);
@@ -112,14 +114,11 @@ static void put_open_chunk(struct buf *b, const struct head_series *s, struct ar
 
 static bool put_series(struct writer *w, const struct head_series *s, struct arena *a, struct err *err)
 {
-    struct labels labels;
     arena_reset(a);
-    if (!series_labels(w->h, s, a, &labels))
-        return err_set(err, ERR_LIMIT, "out of memory");
     buf_reset(&w->bytes);
     buf_byte(&w->bytes, SNAPSHOT_SERIES);
     buf_be64(&w->bytes, s->ref);
-    record_put_labels(&w->bytes, labels);
+    record_put_labels(&w->bytes, series_labels(w->h, s, a));
     buf_be64(&w->bytes, 0);
     buf_uvarint(&w->bytes, s->open != OPEN_NONE);
     if (s->open != OPEN_NONE)
@@ -162,8 +161,8 @@ static void put_exemplar(void *arg, struct labels series, const struct exemplar 
         return;
     buf_reset(&w->bytes);
     record_samples_begin(&w->bytes, RECORD_EXEMPLARS, s->ref, e->t);
-    w->bytes.p[0] = SNAPSHOT_EXEMPLARS;
     record_exemplar_item(&w->bytes, s->ref, e->t, s->ref, e);
+    w->bytes.p[0] = SNAPSHOT_EXEMPLARS;
     o->ok = put(w, o->err);
 }
 
@@ -186,6 +185,7 @@ static bool put_all(struct writer *w, struct err *err)
 
 bool head_snapshot_write(struct head *h, const struct snapshot_place *place, struct err *err)
 {
+    ASSERT(!h->has_wal); /* S3: nothing is logged behind the place */
     struct writer w = { .h = h };
     struct err ignored;
     struct str dir = buf_view(&h->dir.text);
@@ -244,7 +244,7 @@ static bool take_series(struct cursor *c, struct arena *a, struct loaded_series 
     } else {
         return false;
     }
-    return !c->bad && s->maxt >= s->mint && s->maxt - s->mint <= UINT32_MAX;
+    return !c->bad && s->maxt >= s->mint && (uint64_t)s->maxt - (uint64_t)s->mint <= UINT32_MAX;
 }
 
 /* The chunk decodes, and to what it says. */
@@ -289,6 +289,7 @@ static void load_histogram_chunk(struct head_series *s, const struct loaded_seri
 
 static void load_chunk(struct head *h, struct head_series *s, const struct loaded_series *l, struct arena *a)
 {
+    ASSERT(s->open == OPEN_NONE && s->full_count == 0);
     if (l->encoding == CHUNK_XOR) {
         pieces_write(&h->pool, &s->bytes, 0, 0, (const uint8_t *)l->bytes.p, l->bytes.n);
         s->floats = (struct xor_state){ .bits = (uint32_t)(8 * l->bytes.n), .n = (uint16_t)chunk_samples(CHUNK_XOR, l->bytes) };
@@ -320,9 +321,8 @@ static bool load_exemplars(struct loader *l, struct str bytes)
     for (size_t i = 0; ok && l->replay && i < l->record.n; i++) {
         const struct record_exemplar *e = &l->record.exemplars[i];
         const struct head_series *s = replay_series_of(l->replay, e->ref);
-        struct labels labels;
-        if (s && series_labels(l->h, s, &l->record.arena, &labels))
-            (void)exemplar_ring_add(l->h->exemplars, labels, &e->e, time_load(&l->h->ooo_window));
+        if (s)
+            (void)exemplar_ring_add(l->h->exemplars, series_labels(l->h, s, &l->record.arena), &e->e, time_load(&l->h->ooo_window));
     }
     buf_deinit(&copy);
     return ok;
@@ -401,28 +401,29 @@ static bool log_reaches(struct head *h, const struct snapshot_place *p)
     return ok;
 }
 
-void head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from)
+bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded, struct snapshot_place *from, struct err *err)
 {
+    ASSERT(h->opening && h->series_count == 0);
     struct path path = { 0 };
-    struct err err = { 0 };
+    struct err why = { 0 };
     struct loader l = { .h = h };
     *loaded = false;
     if (!h->o.snapshot_on_shutdown || !find_last(h, from, &path))
-        return;
+        return true;
     arena_init(&l.arena, ARENA_NO_LIMIT);
     struct str dir = buf_view(&path.text);
     if (!log_reaches(h, from)) {
         log_warn("Chunk snapshot is newer than the log: removed", LOG_STR("dir", dir));
         if (!h->o.read_only)
             head_snapshots_remove(h);
-    } else if (!load_all(&l, dir, &err)) {
-        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir), LOG_ERR(&err));
+    } else if (!load_all(&l, dir, &why)) {
+        log_warn("Failed to load chunk snapshot: the whole log is replayed", LOG_STR("dir", dir), LOG_ERR(&why));
     } else {
         l.replay = r;
-        *loaded = load_all(&l, dir, &err);
-        ASSERT(*loaded);
+        *loaded = load_all(&l, dir, err) || err_wrap(err, "load chunk snapshot");
     }
     arena_deinit(&l.arena);
     record_deinit(&l.record);
     path_deinit(&path);
+    return *loaded || !l.replay;
 }

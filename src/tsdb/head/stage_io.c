@@ -42,7 +42,7 @@ struct helper {
     struct batch *first, *last; /* to do, oldest first */
     size_t waiting;             /* of them, the one in hand included */
     pthread_cond_t changed;     /* waiting, or ending */
-    int64_t mint, maxt;
+    struct wal_bounds times;    /* of what the series took */
 };
 struct stage {
     struct head *h;
@@ -58,21 +58,11 @@ struct stage {
 
 /* ---- applying ---- */
 
-static void apply_stale(struct head *h, struct head_series *s, uint32_t slot, int64_t t, struct helper *who)
-{
-    struct int_histogram ih = { .sum = f64_from_bits(STALE_NAN_BITS) };
-    struct float_histogram fh = { .sum = f64_from_bits(STALE_NAN_BITS) };
-    bool is_float = s->extra->histogram.is_float;
-    if (series_append_histogram(h, s, slot, t, is_float ? NULL : &ih, is_float ? &fh : NULL, 0)) {
-        who->mint = t < who->mint ? t : who->mint;
-        who->maxt = t > who->maxt ? t : who->maxt;
-    }
-}
-
 static void apply(struct head *h, const struct batch *b, struct helper *who)
 {
+    ASSERT(b->n > 0 && b->n <= b->limit);
     struct head_series *segment = head_at(h, b->segment * SERIES_PER_SEGMENT);
-    int64_t mint = who->mint, maxt = who->maxt;
+    struct wal_bounds times = who->times;
     for (uint32_t i = 0; i < b->n; i++) {
         const struct staged *x = &b->v[i];
         struct head_series *s = &segment[x->place];
@@ -82,15 +72,10 @@ static void apply(struct head *h, const struct batch *b, struct helper *who)
             __builtin_prefetch(&segment[b->v[i + 2 * PREFETCH].place], 1);
         if (i + PREFETCH < b->n)
             series_prefetch(&segment[b->v[i + PREFETCH].place]);
-        if (UNLIKELY(x->v == STALE_NAN_BITS && s->open == OPEN_HISTOGRAM)) {
-            apply_stale(h, s, slot, t, who);
-        } else if (series_append_float(h, s, slot, t, x->v, 0)) {
-            mint = t < mint ? t : mint;
-            maxt = t > maxt ? t : maxt;
-        }
+        if (series_append_float(h, s, slot, t, x->v, 0))
+            wal_bounds_add(&times, t);
     }
-    who->mint = mint < who->mint ? mint : who->mint;
-    who->maxt = maxt > who->maxt ? maxt : who->maxt;
+    who->times = times;
 }
 
 static void help(void *arg)
@@ -108,6 +93,7 @@ static void help(void *arg)
         apply(st->h, b, w);
         lock_take(&st->lock);
         w->first = b->next;
+        ASSERT(w->waiting > 0);
         w->waiting--;
         b->next = st->spare;
         st->spare = b;
@@ -132,6 +118,7 @@ static struct helper *helper_of(struct stage *st, uint32_t segment)
 static void hand_over(struct stage *st, uint32_t segment)
 {
     struct batch *b = st->shelves[segment].batch;
+    ASSERT(b->segment == segment); /* T1 */
     st->shelves[segment].batch = NULL;
     if (st->threads == 0) {
         apply(st->h, b, &st->own);
@@ -155,6 +142,7 @@ static void hand_over(struct stage *st, uint32_t segment)
 
 static struct batch *new_batch(struct stage *st, uint32_t segment, int64_t t0)
 {
+    ASSERT(!st->shelves[segment].batch);
     lock_take(&st->lock);
     struct batch *b = st->spare;
     if (b)
@@ -165,6 +153,7 @@ static struct batch *new_batch(struct stage *st, uint32_t segment, int64_t t0)
     b->segment = segment;
     b->n = 0;
     b->limit = st->shelves[segment].limit;
+    ASSERT(b->limit > 0 && b->limit <= BATCH);
     b->t0 = t0;
     st->shelves[segment] = (struct shelf){ b, BATCH };
     return b;
@@ -214,8 +203,7 @@ void stage_settle(struct stage *st, uint32_t slot)
 static void helper_init(struct stage *st, struct helper *w)
 {
     w->st = st;
-    w->mint = INT64_MAX;
-    w->maxt = INT64_MIN;
+    w->times = WAL_BOUNDS_NONE;
     pthread_cond_init(&w->changed, NULL);
 }
 
@@ -238,7 +226,7 @@ struct stage *stage_new(struct head *h, unsigned threads)
     return st;
 }
 
-void stage_free(struct stage *st, int64_t *mint, int64_t *maxt)
+void stage_free(struct stage *st, struct wal_bounds *times)
 {
     for (size_t i = 0; i < st->shelves_count; i++) {
         if (st->shelves[i].batch)
@@ -249,14 +237,13 @@ void stage_free(struct stage *st, int64_t *mint, int64_t *maxt)
     for (unsigned i = 0; i < st->threads; i++)
         pthread_cond_broadcast(&st->helpers[i].changed);
     lock_give(&st->lock);
-    *mint = st->own.mint;
-    *maxt = st->own.maxt;
+    wal_bounds_join(times, st->own.times);
     for (unsigned i = 0; i < st->threads; i++) {
         struct helper *w = &st->helpers[i];
         thread_join(&w->thread);
+        ASSERT(!w->first && w->waiting == 0);
         pthread_cond_destroy(&w->changed);
-        *mint = w->mint < *mint ? w->mint : *mint;
-        *maxt = w->maxt > *maxt ? w->maxt : *maxt;
+        wal_bounds_join(times, w->times);
     }
     for (struct batch *b = st->spare, *next; b; b = next) {
         next = b->next;

@@ -25,10 +25,9 @@
 
 static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 {
+    ASSERT(w->pending.n == 0); /* G2: that belongs to the segment before */
     struct fs_file *f;
-    bool ok = w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number),
-                          FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err);
-    if (!ok)
+    if (!w->fs->open(w->fs, WAL_SEGMENT_PATH(buf_view(&w->dir.text), number), FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &f, err))
         return false;
     w->file = f;
     w->segment = number;
@@ -39,6 +38,7 @@ static bool segment_open(struct wal *w, uint32_t number, struct err *err)
 
 static void note_finished(struct wal *w, struct wal_finished f)
 {
+    ASSERT(w->finished_count == 0 || w->finished[w->finished_count - 1].sum.segment < f.sum.segment);
     MEM_RESERVE(w->finished, w->finished_capacity, w->finished_count + 1);
     w->finished[w->finished_count++] = f;
 }
@@ -96,7 +96,6 @@ static void stall(struct wal *w, const struct err *why)
 {
     atomic_fetch_add_explicit(&w->stats.failed_writes, 1, memory_order_relaxed);
     w->last_error = *why;
-    w->stalled = true;
     w->skip = w->pending.n >> 20 < SKIP ? (uint32_t)(w->pending.n >> 20) : SKIP;
     atomic_store_explicit(&w->is_stalled, true, memory_order_relaxed);
 }
@@ -104,6 +103,7 @@ static void stall(struct wal *w, const struct err *why)
 /* Tries to write what is pending. Lock held. */
 static bool flush(struct wal *w)
 {
+    ASSERT(w->file != NULL); /* not closed */
     struct err err = { 0 };
     if (w->pending.n == 0)
         return true;
@@ -118,7 +118,6 @@ static bool flush(struct wal *w)
         buf_deinit(&w->pending);
     else
         buf_reset(&w->pending);
-    w->stalled = false;
     atomic_store_explicit(&w->is_stalled, false, memory_order_relaxed);
     return true;
 }
@@ -149,6 +148,7 @@ static bool cut(struct wal *w, struct err *err)
     pad_page(w);
     if (!flush(w))
         return err_copy(err, &w->last_error);
+    ASSERT(w->at % WAL_PAGE_BYTES == 0);
     struct fs_file *old = w->file;
     const struct wal_sum sum = { w->segment, w->crc, w->at };
     if (!segment_open(w, w->segment + 1, err))
@@ -199,6 +199,7 @@ struct wal_item wal_pack(struct str record, enum wal_compression how, struct buf
 /* Frames one record at the end of `pending`. */
 static void frame(struct wal *w, const struct wal_item *item)
 {
+    ASSERT((item->compression & ~(WAL_SNAPPY | WAL_ZSTD)) == 0); /* the other bits are the fragment's type */
     struct str rest = item->bytes;
     wal_times_note(&w->times, w->segment, end_of(w), item->bounds ? *item->bounds : WAL_BOUNDS_UNKNOWN);
     for (bool first = true; first || rest.n > 0; first = false) {
@@ -225,6 +226,7 @@ static bool fits(const struct wal *w, size_t n)
     uint64_t end = end_of(w), pages = w->segment_bytes / WAL_PAGE_BYTES, done = end / WAL_PAGE_BYTES;
     if (done >= pages)
         return false;
+    ASSERT(WAL_PAGE_BYTES - end % WAL_PAGE_BYTES >= WAL_FRAGMENT_HEADER); /* frame() pads what is less */
     uint64_t left = WAL_PAGE_BYTES - end % WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER;
     left += (WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER) * (pages - done - 1);
     return n <= left;
@@ -236,16 +238,16 @@ bool wal_log(struct wal *w, const struct wal_item *items, size_t n, struct err *
     for (size_t i = 0; i < n; i++)
         total += items[i].bytes.n + WAL_FRAGMENT_HEADER;
     lock_take(&w->lock);
-    bool ok = !w->stalled || w->pending.n + total <= w->pending_max_bytes || flush(w);
+    bool ok = !w->is_stalled || w->pending.n + total <= w->pending_max_bytes || flush(w);
     if (ok) {
         for (size_t i = 0; i < n; i++) {
             struct err why = { 0 };
-            if (!w->stalled && end_of(w) > 0 && !fits(w, items[i].bytes.n) && !cut(w, &why))
+            if (!w->is_stalled && end_of(w) > 0 && !fits(w, items[i].bytes.n) && !cut(w, &why))
                 stall(w, &why);
             frame(w, &items[i]);
         }
         atomic_fetch_add_explicit(&w->stats.records, n, memory_order_relaxed);
-        if (w->stalled ? w->skip-- == 0 : w->pending.n >= w->write_bytes)
+        if (w->is_stalled ? w->skip-- == 0 : w->pending.n >= w->write_bytes)
             flush(w);
     } else {
         err_set(err, ERR_LIMIT, "write to WAL: %s", w->last_error.text);
@@ -264,6 +266,7 @@ bool wal_cut(struct wal *w, struct err *err)
 
 static bool sync_left(struct wal *w, struct err *err)
 {
+    ASSERT(w->left_end <= atomic_load(&w->current_segment)); /* G4 */
     struct str dir = buf_view(&w->dir.text);
     bool ok = true;
     while (ok && w->left_first < w->left_end) {
@@ -273,8 +276,7 @@ static bool sync_left(struct wal *w, struct err *err)
             ok = w->fs->sync(w->fs, f, err);
             w->fs->close(w->fs, f);
         } else if (own.code != ERR_NOT_FOUND) { /* a checkpoint may have replaced it */
-            *err = own;
-            ok = false;
+            ok = err_copy(err, &own);
         }
         w->left_first += ok;
     }
@@ -284,9 +286,7 @@ static bool sync_left(struct wal *w, struct err *err)
 bool wal_flush(struct wal *w, struct err *err)
 {
     lock_take(&w->lock);
-    bool ok = flush(w);
-    if (!ok)
-        *err = w->last_error;
+    bool ok = flush(w) || err_copy(err, &w->last_error);
     lock_give(&w->lock);
     return ok;
 }
