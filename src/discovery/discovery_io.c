@@ -133,6 +133,7 @@ static void fly_http(struct flight *f)
         .url = a->url,
         .headers = a->headers,
         .headers_count = a->headers_count,
+        .files_share = FILES_SHARE_MAX,
         .body = a->body,
         .unix_socket = a->unix_socket,
         .config = a->http,

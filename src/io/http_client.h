@@ -30,6 +30,7 @@
 #include <stdint.h>
 
 struct http_client;
+enum { FILES_SHARE_KEPT = 128, FILES_SHARE_UNPROVEN = 160, FILES_SHARE_MAX = 192 }; /* service_files_free(); the rest is for paging */
 
 struct http_client_stats {
     struct gauge waiting;     /* tocsin_send_waiting */
@@ -79,6 +80,7 @@ struct http_call {
     /* Not empty: `url` was asked already (http_line.h), and answered with this Location; it is gone on from there. */
     struct str redirected_to;
     int redirect_status;
+    unsigned files_share;     /* not 0: it opens nothing beyond that (ERR_LIMIT), and keeps nothing beyond FILES_SHARE_KEPT */
     bool secret_url;          /* errors show <redacted>; a refusal that quotes its path or query has x there */
     bool endless;             /* silence is no failure, but a machine that is gone is noticed within a minute */
     bool any_address;         /* new connections go to any of the host's addresses, by turns */

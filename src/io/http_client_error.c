@@ -1,6 +1,8 @@
 /* libcurl's failures in the words of Go's net/http: users know them, and search for them. */
 #include "io/http_client_int.h"
 
+#include "base/log.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -102,7 +104,12 @@ void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
     bool connect = false;
     if (s->proxied && explain_proxy_refusal(s, err))
         return;
-    if (code == CURLE_COULDNT_RESOLVE_HOST) {
+    if (s->no_place) {
+        static atomic_bool told;
+        err_set(err, ERR_LIMIT, "too many open files: the rest of the limit (ulimit -n) is kept for alerts and notifications");
+        if (!atomic_exchange(&told, true))
+            log_warn("Descriptors run short: scrapes, discovery and remote write give way", LOG_ERR(err));
+    } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
         err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(http_url_hostname(&s->url)));
     } else if (code == CURLE_COULDNT_RESOLVE_PROXY) {
         err_set(err, ERR_IO, "dial tcp: lookup of the proxy: no such host");

@@ -101,7 +101,7 @@ struct http_call_state {
     long head_status;  /* once all headers of the answer are there; else 0 */
     bool cut, stopped; /* stopped: piece() wants no more */
     struct err err;
-    bool timed_out;
+    bool timed_out, no_place;
 };
 
 #define SPARES_MAX 64 /* of each kind, while calls are under way */

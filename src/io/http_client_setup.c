@@ -9,6 +9,7 @@
 #include "http/header.h"
 #include "io/fs_posix.h"
 #include "io/http_client_int.h"
+#include "io/service.h"
 
 #include <dlfcn.h>
 #include <netinet/in.h>
@@ -468,12 +469,27 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
 
 /* ---- Callbacks ---- */
 
+/* A look-up is a thread with a pair of sockets and one to the name server. It outlives a call that gives up. */
+static int before_lookup(void *resolver, void *reserved, void *arg)
+{
+    struct http_call_state *s = arg;
+    (void)resolver;
+    (void)reserved;
+    s->no_place = s->call && s->call->files_share && !service_files_free(3, s->call->files_share);
+    return s->no_place;
+}
+
 static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
 {
     struct http_call_state *s = arg;
     (void)purpose;
     if (!s->has_dialed)
         s->has_dialed = addr_from_sockaddr(&s->dialed, &a->addr);
+    s->no_place = s->call && s->call->files_share && !service_files_free(1, s->call->files_share);
+    if (!s->call || s->no_place)
+        return CURL_SOCKET_BAD;
+    if (s->call->files_share && !service_files_free(1, FILES_SHARE_KEPT))
+        curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
     int fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
     if (fd >= 0 && s->call->endless) {
         const unsigned gone_ms = ENDLESS_GONE_MS;
@@ -640,6 +656,8 @@ bool call_setup(struct http_call_state *s, struct err *err)
     curl_easy_setopt(e, CURLOPT_HEADEROPT, (long)CURLHEADER_SEPARATE);
     curl_easy_setopt(e, CURLOPT_HTTP_VERSION,
                      (long)(!c || c->enable_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
+    curl_easy_setopt(e, CURLOPT_RESOLVER_START_FUNCTION, before_lookup);
+    curl_easy_setopt(e, CURLOPT_RESOLVER_START_DATA, s);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket);
     curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, s);
     curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, http_watch_close);

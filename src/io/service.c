@@ -81,6 +81,16 @@ uint64_t service_files_limit(void)
     return getrlimit(RLIMIT_NOFILE, &r) == 0 ? (uint64_t)r.rlim_cur : 1024;
 }
 
+bool service_files_free(unsigned n, unsigned share)
+{
+    int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+    bool ok = (uint64_t)fd < service_files_limit() * share / 256 && (n == 1 || service_files_free(n - 1, share));
+    close(fd);
+    return ok;
+}
+
 bool service_has_files_left(struct err *err)
 {
     uint64_t limit = service_files_limit(), spare = 0;

@@ -22,6 +22,8 @@ int64_t service_watchdog_ms(void);
  * O_CLOEXEC. */
 size_t service_listen_fds(int *fd);
 uint64_t service_files_limit(void);
+/* Are `n` descriptors free among the lowest `share` 256ths of the limit? The kernel gives the lowest: who asks first holds no more. Any thread. */
+bool service_files_free(unsigned n, unsigned share);
 /* Error: the limit of open files leaves too few to answer a request. For the end of a start. */
 MUST_CHECK bool service_has_files_left(struct err *err);
 

@@ -9,7 +9,9 @@
  *     delay nobody's start. Several may be in progress; each has an intake.
  * L4  Most targets are plain: an address, no credentials, no proxy. They are asked on a line of their own (io/http_line.h); what
  *     it cannot do, the HTTP client does. A target that the line did not reach is the client's until that has reached it.
- * L5  A body has memory only once its first bytes are there; buffers are handed from one target to the next. */
+ * L5  A body has memory only once its first bytes are there; buffers are handed from one target to the next.
+ * L6  When descriptors run short, a target that answered has the largest share to find one in, and one that failed the least.
+ *     That grows with each refusal: who has waited longest gets in, and those that hang keep nobody out for ever. */
 #include "scrape/scrape_io.h"
 
 #include "base/log.h"
@@ -20,6 +22,7 @@
 #include "io/clock_io.h"
 #include "io/http_client.h"
 #include "io/http_line.h"
+#include "io/service.h"
 #include "io/thread.h"
 #include "model/duration.h"
 #include "model/sample.h"
@@ -85,6 +88,7 @@ struct scrape {
     struct http_client *client;
     struct http_line *line;  /* NULL: always by the client */
     bool unreachable;        /* by the line, lately */
+    unsigned files_share;    /* L6 */
     wall_ms t;               /* of its samples; 0: there was none */
     struct wire_time began;
     struct stopwatch watch;
@@ -499,6 +503,10 @@ static void asked(struct scrape *s, const struct outcome *o)
     ASSERT(s->stage == ASKING && !s->appender);
     s->stage = READING;
     s->appender = open_batch(s);
+    if (o->err->code != ERR_LIMIT) /* L6 */
+        s->files_share = o->err->code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
+    else if (s->files_share < FILES_SHARE_UNPROVEN)
+        s->files_share++;
     if (!is_whole(s, o)) {
         fail_to_get(s);
         return;
@@ -578,7 +586,7 @@ static void ask_by_client(struct scrape *s, struct str redirected_to, int status
     s->call = (struct http_call){
         .method = STR("GET"), .url = s->target->url, .headers = s->headers, .headers_count = ARRAY_LEN(s->headers),
         .config = &s->job->config->http, .redirected_to = redirected_to, .redirect_status = status, .piece = take_piece,
-        .started = redirected_to.n ? NULL : started, .done = client_done, .arg = s,
+        .started = redirected_to.n ? NULL : started, .done = client_done, .arg = s, .files_share = s->files_share,
         .timeout_ms = s->target->timeout_ms - (clock_mono().ms - s->asked.ms),
     };
     if (s->call.timeout_ms <= 0)
@@ -657,7 +665,7 @@ static void ask(void *arg)
         return;
     }
     s->stage = ASKING;
-    if (s->line && !s->unreachable) {
+    if (s->line && !s->unreachable && (http_line_is_open(s->line) || service_files_free(1, FILES_SHARE_KEPT))) {
         started(s);
         ask_by_line(s);
     } else {
@@ -734,6 +742,7 @@ static void scrape_start(struct shard *sh, struct target *t, struct scrape_job *
     s->shard = sh;
     s->target = t;
     s->client = client_for(sh, t);
+    s->files_share = FILES_SHARE_UNPROVEN;
     cache_init(&s->cache);
     set_job(s, job);
     s->timer = (struct loop_timer){ .fire = ask, .arg = s };

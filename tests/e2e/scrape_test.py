@@ -2,6 +2,7 @@
 of Prometheus in the shared cases; here is what no recording has: hostile targets beside good ones, many beside dead ones."""
 import json
 import os
+import resource
 import socket
 import threading
 import time
@@ -204,6 +205,61 @@ def a_silent_name_server_and_a_pipe_hold_up_nobody():
     exporter.socket.close()
 
 
+FEW_FILES = 512  # up to half of them are open before any target is asked
+PAGING = "route: {receiver: r, group_by: [alertname], group_wait: 0s}\nreceivers: [{name: r, webhook_configs: [{url: '%s'}]}]\n"
+
+
+def with_few_files(jobs, preexec=lambda: None):
+    sink = Sink()
+    server = Server(PAGING % sink.url + CONFIG % jobs, extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle"],
+                    preexec=lambda: (preexec(), resource.setrlimit(resource.RLIMIT_NOFILE, (FEW_FILES, FEW_FILES))))
+    return server, sink
+
+
+def targets_of(server, pool):
+    return get_json(server.port, "/api/v1/targets?scrapePool=" + pool)["data"]["activeTargets"]
+
+
+def pages_though_scrapes_give_way(exporter, server, sink):
+    def gave_way():
+        if len(os.listdir(f"/proc/{server.pid}/fd")) > FEW_FILES * 7 // 8:
+            raise RuntimeError("the descriptors are used up")
+        return any("kept for alerts and notifications" in t["lastError"] for t in targets_of(server, "dead"))
+    wait_for("a scrape finds no place", gave_way, 30, 0.1)
+    post_alerts(server.port, alert("Page"))
+    wait_for("the page", lambda: sink.calls)
+    assert call(server.port, "POST", "/-/reload")[0] == 200
+    wait_for("the sound target is asked turn after turn", lambda: gave_way() and len(exporter.asked) > 3, 30, 0.1)
+    wait_for("it is up", lambda: [t["health"] for t in targets_of(server, "alive")] == ["up"], 30, 0.1)
+    assert server.output().count("Descriptors run short") == 1 and "Notify attempt failed" not in server.output(), server.output()
+
+
+def hanging_targets_leave_descriptors_to_paging():
+    """The sound one hangs, too, when it is first asked: it has to get in again."""
+    exporter = Exporter({"metrics": lambda c: good(c) if len(exporter.asked) > 1 else c.recv(1)})
+    with socket.create_server(("127.0.0.1", 0), backlog=4096) as silent:
+        dead = [{"targets": [f"127.0.0.1:{silent.getsockname()[1]}"], "labels": {"n": str(n)}} for n in range(500)]
+        jobs = f"- {{job_name: dead, static_configs: {json.dumps(dead)}}}\n" + job("alive", [f"127.0.0.1:{exporter.port}"])
+        pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
+
+
+def names_without_an_answer_leave_descriptors_to_paging():
+    need_own_mounts()
+    exporter, address = Exporter({"metrics": good}), f"127.55.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+    resolv = write(scratch() + "/resolv.conf", f"nameserver {address}\noptions timeout:3 attempts:1\n")
+    jobs = job("dead", [f"n{i}.test:80" for i in range(150)]) + job("alive", [f"localhost:{exporter.port}"])
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind((address, 53))
+        pages_though_scrapes_give_way(exporter, *with_few_files(jobs, lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf"))))
+
+
+def more_sound_targets_than_descriptors_are_all_up():
+    exporter = Exporter({"metrics": good})
+    groups = [{"targets": [f"127.0.0.1:{exporter.port}"], "labels": {"n": str(n)}} for n in range(FEW_FILES)]
+    server, _ = with_few_files(f"- {{job_name: j, scrape_interval: 3s, scrape_timeout: 3s, static_configs: {json.dumps(groups)}}}")
+    wait_for("all are up", lambda: [t["health"] for t in targets_of(server, "j")] == ["up"] * len(groups), 30, 0.5)
+
+
 def name_servers_are_tried_in_turn_however_they_are_written():
     """The first is no address. The second is IPv4 written as IPv6, cuts its answer short, and hangs up on TCP. The third answers."""
     need_own_mounts()
@@ -321,5 +377,6 @@ def answers_are_taken_and_told_as_by_go():
 if __name__ == "__main__":
     main([hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
           long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file,
-          name_servers_are_tried_in_turn_however_they_are_written,
+          name_servers_are_tried_in_turn_however_they_are_written, hanging_targets_leave_descriptors_to_paging,
+          names_without_an_answer_leave_descriptors_to_paging, more_sound_targets_than_descriptors_are_all_up,
           a_silent_name_server_and_a_pipe_hold_up_nobody, certificates_are_judged_as_by_go, answers_are_taken_and_told_as_by_go])

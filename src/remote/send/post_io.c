@@ -9,6 +9,7 @@
 #include "base/num.h"
 #include "http/header.h"
 #include "io/clock_io.h"
+#include "io/service.h"
 #include "model/gotime.h"
 
 #define ANSWER_BYTES_MAX 1024 /* of an error's text */
@@ -159,7 +160,7 @@ static bool go_by_line(struct post *p, struct http_header *headers)
     const bool fits = plain && str_eq(c->url, buf_view(&p->line_url));
     if (p->line && !(fits && http_line_is_open(p->line)))
         drop_line(p);
-    if (fits && !p->line && p->reached.port)
+    if (fits && !p->line && p->reached.port && service_files_free(1, FILES_SHARE_KEPT))
         p->line = http_line_new(p->loop, &p->reached, &events, p);
     p->reached.port = 0;
     if (!p->line) {
@@ -197,7 +198,7 @@ static void perform(struct post *p)
     if (p->attempt)
         v[n++] = (struct http_header){ STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt) };
     ASSERT(n + 2 <= HEADERS_OWN + c->headers.n + SIGN_IN_HEADERS_MAX); /* for go_by_line() */
-    p->call = (struct http_call){ .method = STR("POST"), .url = c->url, .headers = v, .headers_count = n,
+    p->call = (struct http_call){ .method = STR("POST"), .url = c->url, .headers = v, .headers_count = n, .files_share = FILES_SHARE_MAX,
                                   .body = buf_view(&p->body), .config = &c->http, .timeout_ms = c->timeout_ms,
                                   .response_bytes_max = ANSWER_BYTES_MAX, .any_address = c->round_robin_dns,
                                   .new_connection = !p->connected, .reached = &p->reached,
