@@ -500,7 +500,8 @@ bool series_all_visible(struct head *h, const struct head_series *s, uint32_t sl
 bool series_newest(struct head *h, const struct head_series *s, uint32_t slot, const struct isolation_user *reader, int64_t maxt,
                    struct raw_sample *out)
 {
-    if (s->open != OPEN_FLOAT || s->floats.t > maxt || (s->extra && s->extra->gone.n) ||
+    const struct series_extra *x = s->extra; /* what came too late for the head may still be the newest of its series */
+    if (s->open != OPEN_FLOAT || s->floats.t > maxt || (x && x->gone.n + x->ooo.n + x->ooo_chunks_count) ||
         !series_all_visible(h, s, slot, reader))
         return false;
     *out = (struct raw_sample){ .t = s->floats.t, .v = s->floats.v };
