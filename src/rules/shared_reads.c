@@ -135,7 +135,7 @@ static bool shared_select(struct querier *base, const struct matchers *ms, const
 {
     struct shared_querier *q = container_of(base, struct shared_querier, base);
     struct shared_reads *r = q->reads;
-    if (hints && hints->limit)
+    if (hints && (hints->limit || hints->step_ms)) /* with a step, a store may give the aggregates that suit the function */
         return querier_select(q->inner, ms, hints, out, err);
     uint64_t key = key_of(r, base, ms, hints);
     map64_put(&r->now, key, (void *)(uintptr_t)(count_of(&r->now, key) + 1));

@@ -33,7 +33,8 @@ static double ask(struct storage *st, const char *query, int64_t t)
     return v;
 }
 
-/* A store that gives no more than the hints ask for, as the head and remote read do. Its one series has t * t at each second t. */
+/* A store that gives no more than the hints ask for, as the head and remote read do. Its one series has t * t at each second t;
+ * with a step it has aggregates, as a bucket does: the least is 1 less. */
 struct frugal {
     struct series_set set;
     struct series series, *next;
@@ -46,7 +47,7 @@ static bool frugal_read(struct series *s, int64_t mint, int64_t maxt, struct col
     (void)err;
     for (int64_t t = 0; t <= maxt; t += 1000)
         if (t >= mint && (h->newest ? t + 1000 > maxt : t >= h->mint && t <= h->maxt))
-            columns_push(out, t, (double)(t * t / 1000000));
+            columns_push(out, t, (double)(t * t / 1000000 - (h->step_ms && str_starts(h->function, STR("min")))));
     return true;
 }
 
@@ -287,6 +288,21 @@ static void only_the_last_turn_says_what_is_worth_keeping_and_only_what_fits_is(
     memory_storage_free(st);
 }
 
+static void aggregates_that_a_store_chose_for_one_function_are_not_anothers(void **state)
+{
+    struct storage st = { &(const struct storage_ops){ .querier = frugal_querier } };
+    struct shared_reads r;
+    (void)state;
+    shared_reads_init(&r);
+    for (int turn = 0; turn < 2; turn++) {
+        shared_reads_begin(&r, &st, 9000);
+        assert_true(ask(&r.storage, "max_over_time(x[2s:1s])", 9000) == 81);
+        assert_true(ask(&r.storage, "min_over_time(x[2s:1s])", 9000) == 64 - 1);
+        shared_reads_end(&r);
+    }
+    shared_reads_deinit(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -295,6 +311,7 @@ int main(void)
         cmocka_unit_test(what_is_kept_is_of_one_range_and_stays_while_others_are_written),
         cmocka_unit_test(histograms_are_not_kept_and_the_rest_is_the_stores),
         cmocka_unit_test(each_selector_of_a_query_gets_the_samples_of_its_own_time),
+        cmocka_unit_test(aggregates_that_a_store_chose_for_one_function_are_not_anothers),
         cmocka_unit_test(what_is_kept_is_read_like_any_series_but_has_no_chunks),
         cmocka_unit_test(only_the_last_turn_says_what_is_worth_keeping_and_only_what_fits_is),
     };
