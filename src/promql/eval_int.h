@@ -185,6 +185,7 @@ MUST_CHECK bool result_of_root(struct eval *ev, const struct promql_node *root, 
 
 /* ---- selectors and windows (selector.c, window.c) ---- */
 
+struct str selector_function(const struct promql_selector *sel); /* the innermost around it, or an aggregation; empty: none */
 /* What a source is told of a selector: what surrounds it, and what of it is read. */
 struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel, int64_t mint, int64_t maxt,
                                    int64_t range_ms);

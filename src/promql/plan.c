@@ -208,11 +208,13 @@ struct sharing {
     struct eval *ev;
     struct buf text;
 };
-/* What the text does not show: how each selector is to be read. */
+/* What the text does not show: how each selector is to be read, and for which function, by which a store chooses among aggregates. */
 static bool append_modes(void *arg, const struct promql_node *n)
 {
-    if (n->kind == NODE_SELECTOR)
-        buf_byte(arg, (char)('0' + n->u.selector.stats_only + 2 * n->u.selector.with_times + 4 * n->u.selector.with_starts));
+    if (n->kind != NODE_SELECTOR)
+        return true;
+    buf_byte(arg, (char)('0' + n->u.selector.stats_only + 2 * n->u.selector.with_times + 4 * n->u.selector.with_starts));
+    buf_str(arg, selector_function(&n->u.selector));
     return true;
 }
 static struct cached *share_entry(struct sharing *s, const struct promql_node *n)

@@ -172,15 +172,18 @@ void stats_only(struct arena *a, struct columns *c)
     }
 }
 
+struct str selector_function(const struct promql_selector *sel)
+{
+    const struct promql_node *n = sel->around;
+    return !n ? STR_EMPTY : n->kind == NODE_CALL ? str_c(n->u.call.fn->name) : promql_aggregation_text(n->u.aggregate.op);
+}
+
 struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel, int64_t mint, int64_t maxt,
                                    int64_t range_ms)
 {
     const struct promql_node *n = sel->around;
     struct select_hints h = { .step_ms = f->n > 1 ? f->step : 0, .range_ms = range_ms, .mint = mint + 1, .maxt = maxt };
-    if (n && n->kind == NODE_CALL)
-        h.function = str_c(n->u.call.fn->name);
-    else if (n)
-        h.function = promql_aggregation_text(n->u.aggregate.op);
+    h.function = selector_function(sel);
     if (n && n->kind == NODE_AGGREGATE && sel->is_argument) {
         h.by = !n->u.aggregate.without;
         h.grouping = n->u.aggregate.grouping.v;
