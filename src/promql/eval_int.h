@@ -391,6 +391,7 @@ VECTOR_FN(fn_sort_by_label);
 VECTOR_FN(fn_label_replace);
 VECTOR_FN(fn_label_join);
 VECTOR_FN(fn_info);
+struct promql_place info_place(const struct promql_node *call); /* when it looks at info series */
 VECTOR_FN(fn_histogram_value);
 VECTOR_FN(fn_histogram_quantile);
 VECTOR_FN(fn_histogram_quantiles);

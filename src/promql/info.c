@@ -93,6 +93,13 @@ static void find_place(const struct promql_node *n, int64_t offset, struct first
         find_place(promql_child(n, i), offset, out);
 }
 
+struct promql_place info_place(const struct promql_node *call)
+{
+    struct first_place first = { 0 };
+    find_place(call->u.call.args[0], 0, &first);
+    return first.place;
+}
+
 static struct str info_key(struct info_call *z, struct str name, struct labels ls)
 {
     struct buf b = { 0 };
@@ -168,8 +175,6 @@ static bool select_infos(struct info_call *z, struct regex **res)
 {
     struct eval *ev = z->ev;
     struct promql_node sel = { .kind = NODE_SELECTOR, .type = PROMQL_VECTOR, .start = z->node->start };
-    struct first_place place = { 0 };
-    find_place(z->node->u.call.args[0], 0, &place);
     struct matcher *v = arena_alloc_array(ev->a, z->names_count + z->data_count + IDENTITY_COUNT, sizeof *v);
     size_t n = z->names_count + z->data_count;
     memcpy(v, z->names, z->names_count * sizeof *v);
@@ -181,7 +186,7 @@ static bool select_infos(struct info_call *z, struct regex **res)
         n += constrained;
     }
     sel.u.selector.matchers = (struct matchers){ v, n };
-    sel.u.selector.place = place.place;
+    sel.u.selector.place = info_place(z->node);
     if (!eval_vector(ev, z->f, &sel, info_take, z))
         return false;
     struct times_take t = { z, 0 };

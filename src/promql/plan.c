@@ -332,8 +332,8 @@ static void bounds_of(struct eval *ev, const struct promql_node *n, const struct
     }
     for (size_t i = 0; promql_child(n, i); i++)
         bounds_of(ev, promql_child(n, i), f, b);
-    if (call_is(n, "info")) /* its own selector looks back further than a short range does */
-        b->mint -= ev->lookback;
+    if (call_is(n, "info")) /* it has a selector of its own */
+        bounds_of(ev, &(struct promql_node){ .kind = NODE_SELECTOR, .u.selector.place = info_place(n) }, f, b);
 }
 
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint, int64_t *maxt)
