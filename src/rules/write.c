@@ -21,6 +21,7 @@ bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct 
     struct written *s = written_add(&e->rule->written, series_key_of(&e->scratch, e->group->spec.seed, ls));
     if (!s)
         return false;
+    const bool known = s->ref != 0;
     enum append_status status = h ? append_histogram(w->appender, &s->ref, &ls, e->query_ms, NULL, h)
                                   : append_sample(w->appender, &s->ref, &ls, e->query_ms, v);
     if (LIKELY(status == APPEND_OK))
@@ -32,6 +33,8 @@ bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct 
     w->duplicate += status == APPEND_DUPLICATE;
     if (status != APPEND_OUT_OF_ORDER && status != APPEND_TOO_OLD && status != APPEND_DUPLICATE)
         rule_report(e, "Rule evaluation result discarded", &w->refused, NULL);
+    if (status == APPEND_BAD_HISTOGRAM && known) /* else its last value would stand for it */
+        (void)append_sample(w->appender, &s->ref, NULL, e->query_ms, stale_nan());
     return true;
 }
 
