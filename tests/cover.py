@@ -34,6 +34,7 @@ SIMULATIONS = {
     "sim_cluster_sim": ["--seeds", "20", "--jobs", "1"], "sim_compactor_sim": ["--seeds", "8", "--jobs", "1"],
     "sim_dispatch_peers": ["--seeds", "100"], "sim_dispatch_sim": ["--seeds", "60"], "sim_keeper_sim": ["--seeds", "30"],
     "sim_mesh_alerts": ["--seeds", "10"], "sim_mesh_sim": ["--nodes", "5", "--seeds", "20"], "sim_tsdb_model": ["--seeds", "3"],
+    "sim_rules_sim": ["--seeds", "20", "--jobs", "1"],
 }
 
 

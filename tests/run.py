@@ -164,6 +164,7 @@ SIMULATIONS = {
     "sim_cluster_sim": (["--seeds", "10000"], ["--seeds", "30000"], ["--seeds", "300"]),
     "sim_keeper_sim": (["--seeds", "10000"], ["--seeds", "50000"], ["--seeds", "300"]),
     "sim_compactor_sim": (["--seeds", "300"], ["--seeds", "3000"], ["--seeds", "30"]),
+    "sim_rules_sim": (["--seeds", "200"], ["--seeds", "5000"], ["--seeds", "20"]),
     "sim_tsdb_model": (["--seeds", "20"], ["--seeds", "20", "--ops", "100000"], ["--seeds", "3"]),
     "sim_tsdb_model:cuts": (["--cuts", "--seeds", "4"], ["--cuts", "--seeds", "100"], ["--cuts", "--seeds", "1"]),
 }
