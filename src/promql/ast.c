@@ -87,6 +87,14 @@ void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg)
         promql_walk(promql_child(n, i), visit, arg);
 }
 
+size_t promql_selectors_count(const struct promql_node *n)
+{
+    size_t count = n->kind == NODE_SELECTOR;
+    for (size_t i = 0; promql_child(n, i); i++)
+        count += promql_selectors_count(promql_child(n, i));
+    return count;
+}
+
 unsigned promql_feature(struct str name)
 {
     static const struct {

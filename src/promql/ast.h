@@ -176,5 +176,6 @@ struct promql_node *promql_child(const struct promql_node *n, size_t i);
 /* Calls visit for n and everything below in the order of the text; false from visit skips the children. */
 typedef bool promql_visit(void *arg, const struct promql_node *n);
 void promql_walk(const struct promql_node *n, promql_visit *visit, void *arg);
+size_t promql_selectors_count(const struct promql_node *n);
 
 #endif

@@ -261,21 +261,13 @@ static void share_mark(struct sharing *s, struct promql_node *n, int uses)
         share_mark(s, same_frame_child(n, i), uses);
 }
 
-static bool count_selectors(void *arg, const struct promql_node *n)
-{
-    *(size_t *)arg += n->kind == NODE_SELECTOR;
-    return true;
-}
-
 struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
 {
     struct promql_node *n = copy(ev, root, (struct above){ .stats = STATS_UNDECIDED });
     if (!n)
         return NULL;
     mark(n);
-    size_t selectors = 0;
-    promql_walk(n, count_selectors, &selectors);
-    if (selectors > 1 && ev->text.n <= SHARING_TEXT_MAX) {
+    if (promql_selectors_count(n) > 1 && ev->text.n <= SHARING_TEXT_MAX) {
         struct sharing s = { .ev = ev };
         share_count(&s, n);
         share_mark(&s, n, 1);

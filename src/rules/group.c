@@ -127,12 +127,19 @@ static bool elements_of(struct rule_eval *e, const struct promql_result *r, stru
     return true;
 }
 
+/* A shared read is as old as the rule that made it. Beside another one it would show a part of a scrape that came in between. */
+static struct storage *storage_for(const struct rule_eval *e, const struct promql_expr *expr)
+{
+    const struct shared_reads *r = &e->group->reads;
+    return e->world->storage == &r->storage && promql_selectors_count(promql_root(expr)) > 1 ? r->inner : e->world->storage;
+}
+
 bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms, struct promql_result **result,
                 struct rule_elements *out, struct err *err)
 {
     const struct rule_world *w = e->world;
     struct promql_run run = w->query;
-    run.storage = w->storage;
+    run.storage = storage_for(e, expr);
     run.start_ms = run.end_ms = at_ms;
     run.step_ms = 0;
     run.is_range = false;

@@ -3,7 +3,8 @@
  *
  * What is worth keeping is learned: selections (matchers and their place in time relative to the turn) that were asked for more
  * than once in the last turn are kept when they are first asked for in this one. A rule that writes series drops those that
- * may select them, so that the next rule sees what it wrote.
+ * may select them, so that the next rule sees what it wrote. What others commit meanwhile is not seen: each selection is a cut of its
+ * own, so this is for queries with one selector.
  *
  * Thread: one at a time, the one that evaluates. Bounds: SHARED_BYTES_MAX of samples; what does not fit is read as ever. */
 #ifndef TOCSIN_RULES_SHARED_READS_H

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "rules/rules.h"
+#include "rules/rules_int.h"
 #include "storage/memory.h"
 
 static struct rule_group *group_of(const struct rule_group_spec *spec)
@@ -153,6 +153,53 @@ static void a_group_with_an_expression_that_does_not_parse_is_none(void **state)
     assert_string_equal(err.text, "group \"g\", rule \"s\": 1:2: parse error: unclosed left parenthesis");
 }
 
+/* A scrape of a and b that began before the turn, and ends when a rule's query has. Both say its number. */
+struct scraper {
+    struct storage *storage;
+    int64_t scrapes;
+};
+
+static void scrape_meanwhile(void *arg, const struct rule_report *r)
+{
+    static const char *const names[] = { "a", "b" };
+    struct scraper *s = arg;
+    struct appender *a;
+    struct err err;
+    (void)r;
+    assert_true(storage_appender(s->storage, NULL, &a, &err));
+    s->scrapes++;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        const struct label ls[] = { { STR("__name__"), str_c(names[i]) }, { STR("job"), STR("j") } };
+        series_ref ref = 0;
+        assert_int_equal(append_sample(a, &ref, &(struct labels){ ls, 2 }, s->scrapes, (double)s->scrapes), APPEND_OK);
+    }
+    assert_true(append_commit(a, &err));
+}
+
+static void count_alerts(void *arg, const struct rule_view *v)
+{
+    *(size_t *)arg += v->alerts_count;
+}
+
+static void a_rule_sees_all_of_a_scrape_or_nothing(void **state)
+{
+    (void)state;
+    const struct rule_spec rules[] = { { .name = STR("r"), .expr = STR("a") }, { .name = STR("s"), .expr = STR("a") },
+                                       { .is_alert = true, .name = STR("Torn"), .expr = STR("a != b") } };
+    struct scraper s = { .storage = memory_storage_new() };
+    const struct rule_world w = { .storage = s.storage, .arg = &s, .report = scrape_meanwhile };
+    struct rule_group *g = group_of(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = ARRAY_LEN(rules) });
+    size_t alerts = 0;
+    for (rule_time at = RULE_NS_PER_SECOND; at <= 3 * RULE_NS_PER_SECOND; at += RULE_NS_PER_SECOND) {
+        rule_group_evaluate(g, &w, &(struct rule_turn){ at, at });
+        rule_group_read(g, &(struct rule_reader){ .arg = &alerts, .rule = count_alerts });
+    }
+    assert_int_equal(alerts, 0);
+    assert_int_equal(g->reads.served, 2); /* r and s still share */
+    rule_group_release(g);
+    memory_storage_free(s.storage);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -161,6 +208,7 @@ int main(void)
         cmocka_unit_test(templates_that_are_cut_short_make_no_other_alert),
         cmocka_unit_test(a_query_of_a_template_counts_as_many_steps),
         cmocka_unit_test(a_group_with_an_expression_that_does_not_parse_is_none),
+        cmocka_unit_test(a_rule_sees_all_of_a_scrape_or_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
