@@ -148,9 +148,10 @@ static bool read_one(struct reader *r, struct series *s, int64_t mint, int64_t m
         stats_only(columns_arena(&r->columns), &r->columns);
     column_clear(r->out, r->f->n);
     *cells = 0;
-    if (r->sel->place.smoothed)
+    const bool times = r->sel->with_times || r->sel->with_starts; /* are not smoothed */
+    if (r->sel->place.smoothed && !times)
         return fill_smoothed(r, cells);
-    if (r->columns.hn || r->sel->with_times || r->sel->with_starts)
+    if (r->columns.hn || times)
         return fill_steps(r, cells);
     *cells = fill_floats(r);
     return true;
