@@ -323,9 +323,10 @@ static void scrape(struct sim *s, int64_t t, bool with_late)
     must(append_commit(a, &err), &err);
 }
 
+/* Never of what rules wrote: without its stale marker a result would be back. */
 static void delete_some(struct sim *s)
 {
-    struct matcher m = { .op = MATCH_EQ, .name = STR("instance"), .value = s->series[below(s, 3)].labels[1].value };
+    struct matcher m = { .op = MATCH_EQ, .name = STR("__name__"), .value = s->series[below(s, SERIES)].labels[0].value };
     const int64_t from = s->now - below(s, BLOCK), to = from + below(s, s->now - from + 1);
     struct err err = { 0 };
     must(storage_delete(tsdb_storage(s->db), &(struct matchers){ &m, 1 }, 1, from, to, &err), &err);
