@@ -208,11 +208,13 @@ struct sharing {
     struct eval *ev;
     struct buf text;
 };
-/* What the text does not show: how each selector is to be read. */
+/* What the text does not show: how each selector is to be read, and for which function, by which a store chooses among aggregates. */
 static bool append_modes(void *arg, const struct promql_node *n)
 {
-    if (n->kind == NODE_SELECTOR)
-        buf_byte(arg, (char)('0' + n->u.selector.stats_only + 2 * n->u.selector.with_times + 4 * n->u.selector.with_starts));
+    if (n->kind != NODE_SELECTOR)
+        return true;
+    buf_byte(arg, (char)('0' + n->u.selector.stats_only + 2 * n->u.selector.with_times + 4 * n->u.selector.with_starts));
+    buf_str(arg, selector_function(&n->u.selector));
     return true;
 }
 static struct cached *share_entry(struct sharing *s, const struct promql_node *n)
@@ -259,21 +261,13 @@ static void share_mark(struct sharing *s, struct promql_node *n, int uses)
         share_mark(s, same_frame_child(n, i), uses);
 }
 
-static bool count_selectors(void *arg, const struct promql_node *n)
-{
-    *(size_t *)arg += n->kind == NODE_SELECTOR;
-    return true;
-}
-
 struct promql_node *plan_tree(struct eval *ev, const struct promql_node *root)
 {
     struct promql_node *n = copy(ev, root, (struct above){ .stats = STATS_UNDECIDED });
     if (!n)
         return NULL;
     mark(n);
-    size_t selectors = 0;
-    promql_walk(n, count_selectors, &selectors);
-    if (selectors > 1 && ev->text.n <= SHARING_TEXT_MAX) {
+    if (promql_selectors_count(n) > 1 && ev->text.n <= SHARING_TEXT_MAX) {
         struct sharing s = { .ev = ev };
         share_count(&s, n);
         share_mark(&s, n, 1);
@@ -330,8 +324,8 @@ static void bounds_of(struct eval *ev, const struct promql_node *n, const struct
     }
     for (size_t i = 0; promql_child(n, i); i++)
         bounds_of(ev, promql_child(n, i), f, b);
-    if (call_is(n, "info")) /* its own selector looks back further than a short range does */
-        b->mint -= ev->lookback;
+    if (call_is(n, "info")) /* it has a selector of its own */
+        bounds_of(ev, &(struct promql_node){ .kind = NODE_SELECTOR, .u.selector.place = info_place(n) }, f, b);
 }
 
 bool plan_bounds(struct eval *ev, const struct promql_node *n, const struct frame *f, int64_t *mint, int64_t *maxt)

@@ -148,9 +148,10 @@ static bool read_one(struct reader *r, struct series *s, int64_t mint, int64_t m
         stats_only(columns_arena(&r->columns), &r->columns);
     column_clear(r->out, r->f->n);
     *cells = 0;
-    if (r->sel->place.smoothed)
+    const bool times = r->sel->with_times || r->sel->with_starts; /* are not smoothed */
+    if (r->sel->place.smoothed && !times)
         return fill_smoothed(r, cells);
-    if (r->columns.hn || r->sel->with_times || r->sel->with_starts)
+    if (r->columns.hn || times)
         return fill_steps(r, cells);
     *cells = fill_floats(r);
     return true;
@@ -172,15 +173,18 @@ void stats_only(struct arena *a, struct columns *c)
     }
 }
 
+struct str selector_function(const struct promql_selector *sel)
+{
+    const struct promql_node *n = sel->around;
+    return !n ? STR_EMPTY : n->kind == NODE_CALL ? str_c(n->u.call.fn->name) : promql_aggregation_text(n->u.aggregate.op);
+}
+
 struct select_hints selector_hints(const struct frame *f, const struct promql_selector *sel, int64_t mint, int64_t maxt,
                                    int64_t range_ms)
 {
     const struct promql_node *n = sel->around;
     struct select_hints h = { .step_ms = f->n > 1 ? f->step : 0, .range_ms = range_ms, .mint = mint + 1, .maxt = maxt };
-    if (n && n->kind == NODE_CALL)
-        h.function = str_c(n->u.call.fn->name);
-    else if (n)
-        h.function = promql_aggregation_text(n->u.aggregate.op);
+    h.function = selector_function(sel);
     if (n && n->kind == NODE_AGGREGATE && sel->is_argument) {
         h.by = !n->u.aggregate.without;
         h.grouping = n->u.aggregate.grouping.v;
