@@ -67,8 +67,8 @@ MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record, stru
 void wal_reader_close(struct wal_reader *r);
 void wal_reader_refresh(struct wal_reader *r); /* what was read ahead is read again: the segment has grown */
 
-/* Cuts the log behind the last whole record before the damage: later segments go, the damaged one ends there, padded to a
- * page. `segment` and `record_end` are the reader's. */
+/* Cuts the log behind the last whole record before the damage: later segments go, the damaged one ends there. It is not
+ * padded to a page: a full disk is what tears a log. `segment` and `record_end` are the reader's. */
 MUST_CHECK bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end, struct err *err);
 
 /* ---- writing ---- */

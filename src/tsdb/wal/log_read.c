@@ -310,12 +310,9 @@ static bool remove_later(struct fs *fs, struct str dir, uint32_t segment, struct
 bool wal_repair(struct fs *fs, struct str dir, uint32_t segment, uint64_t record_end, struct err *err)
 {
     struct fs_file *f = NULL;
-    static const uint8_t zeros[WAL_PAGE_BYTES];
-    size_t pad = (size_t)(-record_end % WAL_PAGE_BYTES);
     bool ok = remove_later(fs, dir, segment, err) &&
               fs->open(fs, WAL_SEGMENT_PATH(dir, segment), FS_READ | FS_WRITE, &f, err) &&
-              fs->truncate(fs, f, record_end, err) && (pad == 0 || fs->write(fs, f, record_end, zeros, pad, err)) &&
-              fs->sync(fs, f, err) && fs->sync_dir(fs, dir, err);
+              fs->truncate(fs, f, record_end, err) && fs->sync(fs, f, err) && fs->sync_dir(fs, dir, err);
     if (f)
         fs->close(fs, f);
     return ok;

@@ -130,7 +130,7 @@ static void every_flipped_byte_is_found_and_repaired(void **state)
     memfs_free(m);
 }
 
-static void every_cut_keeps_what_is_before_it(void **state)
+static void every_cut_keeps_what_is_before_it_and_is_repaired_on_a_full_disk(void **state)
 {
     (void)state;
     struct memfs *m = memfs_new();
@@ -148,6 +148,7 @@ static void every_cut_keeps_what_is_before_it(void **state)
         assert_true(got >= last);
         last = got;
         if (damaged) {
+            memfs_set_faults(m, &(struct memfs_faults){ .capacity_bytes = n });
             assert_true(wal_repair(fs, DIR, segment, end, &err));
             assert_int_equal(count(fs, &damaged, &segment, &end), got);
             assert_false(damaged);
@@ -603,7 +604,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_come_back_over_pages_and_segments),
         cmocka_unit_test(every_flipped_byte_is_found_and_repaired),
-        cmocka_unit_test(every_cut_keeps_what_is_before_it),
+        cmocka_unit_test(every_cut_keeps_what_is_before_it_and_is_repaired_on_a_full_disk),
         cmocka_unit_test(a_small_backlog_is_written_with_the_first_batch_that_finds_room),
         cmocka_unit_test(full_disk_keeps_batches_in_memory_up_to_the_bound),
         cmocka_unit_test(failed_write_that_left_bytes_behind_is_written_again),
