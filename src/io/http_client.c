@@ -548,6 +548,14 @@ static void finish(struct http_call_state *s)
         blot_out(&s->body_own, s->url.path);
         blot_out(&s->body_own, s->url.raw_query);
     }
+    if (status >= 400) { /* other answers are data, in which a password may be a word */
+        struct buf in_form = { 0 };
+        http_query_escape(&in_form, call->secret);
+        blot_out(&s->body_own, arena_str_take(&s->arena, &in_form));
+        blot_out(&s->body_own, call->secret);
+        for (const struct curl_slist *secret = s->secrets; secret; secret = secret->next)
+            blot_out(&s->body_own, str_c(secret->data));
+    }
     bool failed = s->err.code != ERR_NONE;
     struct str cause = failed && s->has_url ? name_error(s) : err_text(&s->err);
     struct http_result r = {

@@ -79,6 +79,7 @@ struct http_call {
     /* Not empty: `url` was asked already (http_line.h), and answered with this Location; it is gone on from there. */
     struct str redirected_to;
     int redirect_status;
+    struct str secret;        /* one in the body or in `headers`: a refusal that quotes it has x there, as for credentials */
     bool secret_url;          /* errors show <redacted>; a refusal that quotes its path or query has x there */
     bool endless;             /* silence is no failure, but a machine that is gone is noticed within a minute */
     bool any_address;         /* new connections go to any of the host's addresses, by turns */

@@ -74,6 +74,7 @@ struct http_call_state {
     unsigned redirects;
     bool again;            /* asked a second time: the connection that was kept alive had ended */
     struct str authorization; /* OAuth's */
+    struct curl_slist *secrets; /* that were sent in headers; in the arena */
 
     /* The transfer. */
     CURL *easy;

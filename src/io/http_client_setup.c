@@ -79,6 +79,12 @@ static void append(struct http_call_state *s, struct curl_slist **list, const ch
     *list = more;
 }
 
+static struct str as_secret(struct http_call_state *s, struct str text)
+{
+    append(s, &s->secrets, arena_str(&s->arena, text).p);
+    return text;
+}
+
 static bool add_header(struct http_call_state *s, struct curl_slist **list, struct str name, struct str value,
                        struct err *err)
 {
@@ -86,6 +92,8 @@ static bool add_header(struct http_call_state *s, struct curl_slist **list, stru
         return err_set(err, ERR_INVALID, "net/http: invalid header field name \"%.*s\"", STR_ARG(name));
     if (!http_header_value_valid(value))
         return err_set(err, ERR_INVALID, "net/http: invalid header field value for \"%.*s\"", STR_ARG(name));
+    if (str_eq_nocase(name, STR("Authorization"))) /* what follows the scheme; all, if there is none */
+        as_secret(s, str_from(value, str_find_byte(value, ' ') + 1));
     struct str separator = value.n ? STR(": ") : STR(";");
     append(s, list, arena_concat(&s->arena, (struct str[]){ name, separator, value }, 3).p);
     return true;
@@ -139,13 +147,13 @@ static bool add_configured_headers(struct http_call_state *s, const struct http_
             if (!add_header(s, &s->headers, name, h->values.v[j], err))
                 return false;
         for (size_t j = 0; j < h->secrets.n && !s->cross_host; j++)
-            if (!add_header(s, &s->headers, name, h->secrets.v[j], err))
+            if (!add_header(s, &s->headers, name, as_secret(s, h->secrets.v[j]), err))
                 return false;
         for (size_t j = 0; j < h->files.n && !s->cross_host; j++) {
             struct str value;
             if (!read_credential(&s->arena, STR_EMPTY, h->files.v[j], &value, err))
                 return err_wrap(err, "unable to read headers file");
-            if (!add_header(s, &s->headers, name, value, err))
+            if (!add_header(s, &s->headers, name, as_secret(s, value), err))
                 return false;
         }
     }
@@ -155,7 +163,7 @@ static bool add_configured_headers(struct http_call_state *s, const struct http_
 static bool add_basic(struct http_call_state *s, struct str user, struct str password, struct err *err)
 {
     struct buf b = { 0 };
-    http_basic_write(&b, user, password);
+    http_basic_write(&b, user, as_secret(s, password));
     bool ok = add_header(s, &s->headers, STR("Authorization"), buf_view(&b), err);
     explicit_bzero(b.p, b.n);
     buf_deinit(&b);

@@ -224,7 +224,7 @@ static void perform(struct running *r)
                                   .headers_count = q->headers_count, .body = q->body, .config = q->http,
                                   .timeout_ms = w->own_timeout ? q->timeout_ms : left,
                                   .response_bytes_max = SEND_RESPONSE_BYTES_MAX, .secret_url = q->secret_url,
-                                  .started = has_slot, .done = http_done, .arg = r };
+                                  .secret = q->secret, .started = has_slot, .done = http_done, .arg = r };
     http_client_send(r->io->http, &w->http);
 }
 

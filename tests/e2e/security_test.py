@@ -191,6 +191,45 @@ def a_refusal_that_quotes_a_secret_url_does_not_show_it():
     assert "hidden" not in server.output() and b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
 
 
+def a_refusal_that_quotes_credentials_does_not_show_them():
+    sent = []
+
+    class Quoting(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            auth = self.headers.get("Authorization", "")
+            sent.extend(auth.split()[1:])
+            plain = base64.b64decode(auth[6:]).decode() if auth.startswith("Basic ") else ""
+            text = f"{self.headers['X-Case']} refused: {auth} {plain} {self.headers['X-Key']} {self.headers['X-Auth-Token']} {body[:80]}"
+            self.wfile.write(f"HTTP/1.0 400 Bad Request\r\n\r\n{json.dumps({'message': text, 'status': 'no', 'errors': []})}".encode())
+
+    far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
+    threading.Thread(target=far.serve_forever, daemon=True).start()
+    url, file = f"http://127.0.0.1:{far.server_port}/", os.path.join(scratch(), "key")
+    with open(file, "w") as f:
+        f.write("hidden-in-a-file\n")
+    cases = {"in_url": ("webhook", {"url": url.replace("//", "//u:hidden-1@")}, {}),
+             "basic": ("webhook", {"url": url}, {"basic_auth": {"username": "u", "password": "hidden-2"}}),
+             "bearer": ("webhook", {"url": url}, {"authorization": {"credentials": "hidden 3 and more"}}),
+             "header": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"secrets": ["hidden-4"]}}}),
+             "file": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"files": [file]}}}),
+             "genie": ("opsgenie", {"api_url": url, "api_key": "hidden-5"}, {}),
+             "duty": ("pagerduty", {"url": url, "routing_key": "hidden-6"}, {}),
+             "rocket": ("rocketchat", {"api_url": url, "token": "hidden-7", "token_id": "u"}, {}),
+             "None": ("webhook", {"url": url}, {"oauth2": {"client_id": "u", "client_secret": "hidden/8", "token_url": url}})}
+    receivers = []
+    for name, (kind, config, how) in cases.items():
+        how.setdefault("http_headers", {})["X-Case"] = {"values": [name]}  # not in the request for a token
+        receivers.append({"name": name, kind + "_configs": [{**config, "http_config": how}]})
+    routes = [{"receiver": name, "continue": True} for name in cases]
+    server = Server(json.dumps({"route": {"receiver": "basic", "group_wait": "0s", "routes": routes}, "receivers": receivers}))
+    post_alerts(server.port, alert("A"))
+    wait_for("the refusals", lambda: all(f"{name} refused" in server.output() for name in cases))
+    shown = server.output() + "".join(call(server.port, "GET", "/api/v2/tocsin/" + p)[2].decode() for p in ("events", "why?filter=alertname=A"))
+    assert not [secret for secret in ["hidden"] + [s for s in sent if len(s) > 6] if secret in shown], shown
+    assert "GenieKey xxxxxxxx " in shown
+
+
 def a_user_s_name_may_be_any_bytes():
     server = Server(QUIET, extra=["--web.user-header=X-User", "--web.user-header-from=127.0.0.1"])
     assert call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"})[0] == 200
@@ -631,7 +670,7 @@ if __name__ == "__main__":
           members_that_share_a_key_exchange_alerts_behind_passwords, who_has_no_key_is_no_member, thousands_of_connects_silence_nobody,
           a_changed_password_counts_whatever_the_file_s_time_says, a_group_with_a_huge_label_is_told_once_and_the_server_starts_again,
           the_expressions_of_a_request_are_bounded_together, the_password_of_a_remote_is_not_in_warnings, passwords_in_urls_are_not_shown,
-          a_refusal_that_quotes_a_secret_url_does_not_show_it,
+          a_refusal_that_quotes_a_secret_url_does_not_show_it, a_refusal_that_quotes_credentials_does_not_show_them,
           a_user_s_name_may_be_any_bytes, rules_do_not_leave_by_a_mesh_without_a_secret, a_silence_of_a_peer_is_ended_whatever_its_id,
           odd_alerts_of_rules_keep_no_others_from_peers, a_page_of_another_site_sets_no_rules, the_selectors_of_a_querier_s_request_are_bounded_together,
           certificates_that_a_plain_port_cannot_ask_for_let_nobody_in, who_guesses_learns_nothing_from_remembered_passwords,

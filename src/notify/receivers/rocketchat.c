@@ -205,7 +205,8 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (r.failed)
         return send_template_failed(why, &r, "");
     send_post_json(at, next, send_url_join(at->arena, c->api_url, STR("api/v1/chat.postMessage")), body);
-    send_header(next, STR("X-Auth-Token"), c->token_file.n > 0 ? c->token_loaded : c->token);
+    next->secret = c->token_file.n > 0 ? c->token_loaded : c->token;
+    send_header(next, STR("X-Auth-Token"), next->secret);
     send_header(next, STR("X-User-Id"), c->token_id_file.n > 0 ? c->token_id_loaded : c->token_id);
     return SEND_REQUEST;
 }
