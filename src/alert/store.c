@@ -605,18 +605,18 @@ size_t alert_store_release_held(struct alert_store *st)
     return released;
 }
 
-bool alert_store_gc(struct alert_store *st, struct wire_time now, uint32_t *cursor, size_t slots_max)
+bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now, uint32_t *cursor, size_t slots_max)
 {
     alert_families_sweep(&st->families, slots_max);
     for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
         struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (!s->listed || s->held || !slot_resolved(s, now))
+        if (!s->listed || s->held || !slot_resolved(s, now) || (which == ALERT_GC_UNUSED && s->refs > 0))
             continue;
         slot_unlist(st, s);
         st->version++;
     }
-    if (*cursor < st->used)
-        return true;
+    if (*cursor < st->used || which == ALERT_GC_UNUSED)
+        return *cursor < st->used;
     alert_told_age(&st->told);
     forget_cuts(st, &now);
     return false;

@@ -101,8 +101,9 @@ size_t alert_store_release_held(struct alert_store *st);
 void alert_store_release(struct alert_store *st, struct alert_slot *s); /* one of them: who was listening saw it end */
 
 /* Takes resolved alerts (ends_at <= now) off the list, looking at no more than slots_max slots from *cursor on (0 at
- * first). True while there is more to look at. */
-bool alert_store_gc(struct alert_store *st, struct wire_time now, uint32_t *cursor, size_t slots_max);
+ * first). True while there is more to look at. UNUSED: only those that nobody refers to, and what was told does not age. */
+enum alert_gc { ALERT_GC_ALL, ALERT_GC_UNUSED };
+bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now, uint32_t *cursor, size_t slots_max);
 
 /* ---- Voices ----
  *

@@ -153,6 +153,10 @@ static void round_tick(void *arg)
     look_after_acks(t);
     send_card(t, false);
     mind_next_edge(t);
+    if (atomic_exchange(t->process->wants_memory, false)) {
+        keeper_feed(t->keeper, alert_thread_now(t), &(struct dispatch_event){ .kind = DISPATCH_SHORT });
+        alert_thread_perform(t);
+    }
 }
 
 void alert_rounds_begin(struct alert_thread *t)

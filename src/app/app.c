@@ -67,7 +67,7 @@ struct app {
     struct alert_half *alerts;
     struct prometheus_half *prometheus;
 
-    atomic_bool serving;
+    atomic_bool serving, wants_memory;
     atomic_bool failed; /* ends with exit code 1 */
     bool quitting;      /* a signal came */
 };
@@ -528,6 +528,7 @@ int app_run(const struct options *options, const char *commit)
     a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "The build of tocsin that this is.");
     a->build_info.labels = arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
     a->process = (struct process){ .options = options, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main") };
+    a->process.wants_memory = &a->wants_memory;
     a->process.hostname = gethostname(host, sizeof host - 1) == 0 ? arena_str(&a->arena, str_c(host)) : STR("localhost");
     a->process.reload = reload_new(&(struct reload_options){ .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = options->config_file });
     crypto_init();

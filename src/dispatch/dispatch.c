@@ -313,6 +313,11 @@ static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct
         for (size_t i = 0; i < ev->claims_count; i++)
             notifier_hear_claim(d->notifier, d->now, &ev->claims[i], out);
         break;
+    case DISPATCH_SHORT:
+        dispatch_view_release(d->view);
+        d->view = NULL;
+        d->inhibit_gc_at = d->now;
+        break;
     case DISPATCH_STOP:
         on_stop(d, out);
         break;

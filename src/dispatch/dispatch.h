@@ -94,6 +94,7 @@ enum dispatch_event_kind {
     DISPATCH_CLAIMS,    /* claims, from a peer: a batch in one event, since each step does a slice of other work too */
     DISPATCH_PAUSED,    /* this process has not run for a while, as its owner found out */
     DISPATCH_HEARD,     /* heard: the answer to a NOTIFY_HEAR. What the peers told came before it */
+    DISPATCH_SHORT,     /* of memory: the last view and the inhibitor let go of alerts that are over */
     DISPATCH_STOP,      /* no more flushes; what is in flight may end and is recorded. A second one cancels it */
 };
 #define DISPATCH_ALERTS_MAX 500 /* new ones take 3 ms */

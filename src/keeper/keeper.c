@@ -109,6 +109,8 @@ void keeper_feed(struct keeper *k, struct keeper_now now, const struct dispatch_
     size_t from = k->out.notify.n;
     dispatch_step(k->dispatch, now.mono, now.wall, ev, &k->out.notify);
     note_step(k, from);
+    if (ev && ev->kind == DISPATCH_SHORT && !k->gc_under_way)
+        k->gc_under_way = k->gc_early = true;
 }
 
 /* ---- Alerts ---- */
@@ -274,9 +276,14 @@ static void collect_alerts(struct keeper *k, struct keeper_now now)
         if (!is_due(k->gc_at, now))
             return;
         k->gc_at = mono_add(now.mono, k->o.alerts_gc_ms);
-        k->gc_cursor = 0;
+        k->gc_early = false;
     }
-    k->gc_under_way = alert_store_gc(k->alerts, now.wall, &k->gc_cursor, GC_SLOTS);
+    if (k->gc_early) /* not while groups are yet to take theirs, and none that peers would give back */
+        k->gc_under_way = dispatch_loaded(k->dispatch) &&
+            alert_store_gc(k->alerts, ALERT_GC_UNUSED, wire_time_add_ms(now.wall, -ALERT_SYNC_RECENT_MS), &k->gc_cursor, GC_SLOTS);
+    else
+        k->gc_under_way = alert_store_gc(k->alerts, ALERT_GC_ALL, now.wall, &k->gc_cursor, GC_SLOTS);
+    k->gc_cursor = k->gc_under_way ? k->gc_cursor : 0;
 }
 
 void keeper_step(struct keeper *k, struct keeper_now now)

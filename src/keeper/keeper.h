@@ -158,7 +158,7 @@ void keeper_out_reset(struct keeper *k);
 /* ---- Events ---- */
 
 void keeper_ask(struct keeper *k, struct keeper_now now, struct keeper_ask *ask);
-/* Any event of the dispatcher's but alerts. NULL: a silence may have changed its state. */
+/* Any event of the dispatcher's but alerts. NULL: a silence may have changed its state. DISPATCH_SHORT collects alerts, too. */
 void keeper_feed(struct keeper *k, struct keeper_now now, const struct dispatch_event *ev);
 /* Alerts that a peer told of. */
 void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *alerts, size_t n);

@@ -95,7 +95,7 @@ struct keeper {
     mono_ms maintenance_at, gc_at;
     bool fold_again;          /* once the one that is under way has ended */
     uint32_t gc_cursor;
-    bool gc_under_way;
+    bool gc_under_way, gc_early;
     struct arena arena; /* paths */
 };
 

@@ -24,6 +24,7 @@ struct process {
     struct reload *reload;
     const struct web_access *web; /* who may talk to the server; a ruler has none */
     struct metric_registry *registry;
+    atomic_bool *wants_memory; /* set again and again while it is short; the alert half takes it back, and lets go what it can */
 
     struct { /* the alert half, for the other one; zeroed if it does not run */
         void (*ask)(void *arg, struct api_ask *q);

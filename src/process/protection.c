@@ -70,6 +70,7 @@ static void look(void *arg)
     if (p->shedding.level != SHED_NOTHING && now.ms - p->trimmed_at.ms >= TRIM_EVERY_MS) {
         malloc_trim(0); /* else what was freed counts on */
         p->trimmed_at = now;
+        atomic_store(p->process->wants_memory, true);
     }
     uint64_t used = process_own_memory_bytes();
     if (!shedding_step(&p->shedding, now, used, tsdb_vacant_bytes(*p->db)))

@@ -141,6 +141,18 @@ def the_memory_is_the_process_s_own():
     wait_for("shedding", lambda: s.metric("tocsin_memory_shedding") == 2, PATIENCE)
 
 
+def alerts_that_have_ended_are_let_go_while_memory_is_short():
+    s = Both("--memory.limit=100KB").start()
+    post_alerts(s.port, alert("Firing"), alert("Over", starts=time.time() - 3600, ends=time.time() - 600))
+
+    def kept():
+        call(s.port, "POST", "/api/v2/silences", silence({"a": "b"}))  # brings the next round forward
+        return get_json(s.port, "/api/v2/tocsin/cluster")["replicas"][0]["alerts"]
+    wait_for("one alert less", lambda: kept() == 1, 20, 0.2)
+    s.pages("Firing")
+    assert s.process.stop() == 0
+
+
 def a_flood_of_series_is_stopped_and_got_over():
     if not OPT.long:
         raise Skip("waits for the store's maintenance: with --long")
@@ -283,6 +295,7 @@ def a_redirect_leads_to_any_address_but_only_by_http():
 
 if __name__ == "__main__":
     main([queries_are_shed_then_new_series_and_alerts_never, the_memory_is_the_process_s_own, a_flood_of_series_is_stopped_and_got_over,
+          alerts_that_have_ended_are_let_go_while_memory_is_short,
           three_crashes_start_protective_mode_and_a_reload_ends_it, kills_for_memory_count_and_rules_run_at_every_other_start,
           a_crash_dumps_no_core, in_the_sandbox_a_reload_may_name_new_files, a_kernel_without_landlock_is_said_and_served,
           an_alert_chooses_the_address_only_where_the_url_is_a_template, who_answers_discovery_chooses_the_targets,

@@ -30,7 +30,7 @@ static bool admit(struct alert_store *st, int64_t now, const char *alert, int64_
 
 static void collect(struct alert_store *st, int64_t now)
 {
-    alert_store_gc(st, at(now), &(uint32_t){ 0 }, SIZE_MAX);
+    alert_store_gc(st, ALERT_GC_ALL, at(now), &(uint32_t){ 0 }, SIZE_MAX);
 }
 
 static void each_name_has_its_own_places(void **state)

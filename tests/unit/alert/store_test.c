@@ -169,7 +169,7 @@ static void referenced_slot_outlives_collection_and_is_reused(void **state)
     put(st, "A", 0, 10, 0, &s);
     alert_slot_retain(s);
     uint32_t cursor = 0;
-    assert_false(alert_store_gc(st, at(10), &cursor, 100));
+    assert_false(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 100));
     assert_int_equal(alert_store_count(st), 0);
     assert_ptr_equal(alert_store_get(st, s->fp), s);
     assert_false(s->listed);
@@ -178,7 +178,7 @@ static void referenced_slot_outlives_collection_and_is_reused(void **state)
     assert_int_equal(s->value->starts_at.s, at(50).s); /* nothing is merged with what was collected */
     alert_slot_release(st, s);
     cursor = 0;
-    alert_store_gc(st, at(300), &cursor, 100);
+    alert_store_gc(st, ALERT_GC_ALL, at(300), &cursor, 100);
     assert_null(alert_store_get(st, again->fp));
     alert_store_free(st);
 }
@@ -193,7 +193,7 @@ static void an_old_record_does_not_bring_back_what_was_collected(void **state)
     assert_int_equal(alert_store_merge(st, at(0), &recorded, &s), ALERT_NEW);
     put(st, "A", 0, 10, 10, &s);
     for (int64_t now = 20; now <= 30; now += 10) {
-        alert_store_gc(st, at(now), &(uint32_t){ 0 }, 100);
+        alert_store_gc(st, ALERT_GC_ALL, at(now), &(uint32_t){ 0 }, 100);
         assert_int_equal(alert_store_merge(st, at(now), &recorded, &s), ALERT_OLDER);
         assert_int_equal(alert_store_count(st), 0);
     }
@@ -212,7 +212,7 @@ static void early_ends_are_remembered_for_a_hundred_thousand_alerts(void **state
         put(st, name, 0, 3000, 0, &s);
         put(st, name, 0, 10, 10, &s);
     }
-    alert_store_gc(st, at(20), &(uint32_t){ 0 }, 200000);
+    alert_store_gc(st, ALERT_GC_ALL, at(20), &(uint32_t){ 0 }, 200000);
     struct label last = { STR("alertname"), STR("99999") }, beyond = { STR("alertname"), STR("100000") };
     const struct alert_spec recorded[] = { spec_of(&last, 1, 0, 3000, 0), spec_of(&beyond, 1, 0, 3000, 0) };
     assert_int_equal(alert_store_merge(st, at(20), &recorded[0], &s), ALERT_OLDER);
@@ -239,7 +239,7 @@ static void memo_owner_is_told_of_the_end(void **state)
     put(st, "B", 0, 10, 0, &s);
     s->memo[ALERT_MEMO_DISPATCH] = s;
     uint32_t cursor = 0;
-    alert_store_gc(st, at(10), &cursor, 100);
+    alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 100);
     assert_int_equal(ends_seen, 1);
     alert_store_free(st);
 }
@@ -289,7 +289,7 @@ static void held_alerts_are_those_that_ran_out_unheard(void **state)
     assert_int_equal(alert_slot_state(ran_out, at(700)), ALERT_HELD);
     assert_int_equal(alert_slot_state(before, at(700)), ALERT_RESOLVED);
     uint32_t cursor = 0;
-    alert_store_gc(st, at(700), &cursor, 100);
+    alert_store_gc(st, ALERT_GC_ALL, at(700), &cursor, 100);
     assert_true(ran_out->listed); /* it is shown: nobody collects it */
     assert_int_equal(put(st, "ran_out", 0, 1000, 710, &ran_out), ALERT_RESENT);
     assert_int_equal(alert_slot_state(ran_out, at(710)), ALERT_FIRING);
@@ -334,12 +334,12 @@ static void label_index_names_every_alert_through_churn(void **state)
             slots[i] = NULL;
         if (step % 50 == 0) {
             uint32_t cursor = 0;
-            while (alert_store_gc(st, at(step), &cursor, 64))
+            while (alert_store_gc(st, ALERT_GC_ALL, at(step), &cursor, 64))
                 continue;
         }
     }
     uint32_t cursor = 0;
-    alert_store_gc(st, at(6000), &cursor, SIZE_MAX);
+    alert_store_gc(st, ALERT_GC_ALL, at(6000), &cursor, SIZE_MAX);
     size_t alive = 0;
     for (size_t i = 0; i < ALERTS; i++) {
         if (!slots[i])
@@ -415,7 +415,7 @@ static struct alert_slot *only(const struct alert_store *st)
 
 static void collect(struct alert_store *st, int64_t now_ms)
 {
-    assert_false(alert_store_gc(st, at_ms(now_ms), &(uint32_t){ 0 }, SIZE_MAX));
+    assert_false(alert_store_gc(st, ALERT_GC_ALL, at_ms(now_ms), &(uint32_t){ 0 }, SIZE_MAX));
 }
 
 static void any_difference_but_in_the_times_is_a_change(void **state)
@@ -553,10 +553,10 @@ static void numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them(vo
     alert_slot_retain(b);
     const uint64_t version = alert_store_version(st);
     uint32_t cursor = 0;
-    assert_true(alert_store_gc(st, at(10), &cursor, 1));
+    assert_true(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 1));
     assert_true(alert_store_version(st) > version && alert_store_at(st, 1) == b && !alert_store_at(st, 0) &&
                 !alert_store_at(st, 2));
-    assert_false(alert_store_gc(st, at(10), &cursor, 1));
+    assert_false(alert_store_gc(st, ALERT_GC_ALL, at(10), &cursor, 1));
     assert_null(alert_store_at(st, 1));
     assert_int_equal(alert_store_merge_times(st, at(10), b->fp, at(99), at(10), &s), ALERT_UNKNOWN);
     assert_false(alert_store_hear(st, at(10), &(struct alert_voice){ b->fp, 1, 0 }));

@@ -68,7 +68,7 @@ static void a_mark_outlives_its_alert_by_a_round_and_no_more(void **state)
         alert_store_write_told(st, &marks);
         assert_int_equal(marks.n, 8);
         buf_reset(&marks);
-        while (alert_store_gc(st, at(20), &cursor, 1))
+        while (alert_store_gc(st, ALERT_GC_ALL, at(20), &cursor, 1))
             continue;
     }
     alert_store_write_told(st, &marks);

@@ -1349,7 +1349,7 @@ static void views_show_the_stores_whether_their_rows_are_new_or_written_again(vo
         alert_world_run(&w, 1000);
         if (round == 10)
             alert_store_restored(w.alerts, before, alert_world_wall(&w));
-        alert_store_gc(w.alerts, alert_world_wall(&w), &(uint32_t){ 0 }, SIZE_MAX);
+        alert_store_gc(w.alerts, ALERT_GC_ALL, alert_world_wall(&w), &(uint32_t){ 0 }, SIZE_MAX);
         struct dispatch_view *v = dispatch_view(w.d, alert_world_wall(&w), true);
         expect_as_stored(&w, v);
         dispatch_view_release(kept);

@@ -159,7 +159,7 @@ static void source_collected_by_the_store_still_mutes_while_it_has_not_ended(voi
     begin(&w, false);
     struct alert_slot *s = put(&w, "s", "1", "", "", 100, 0), *t = put(&w, "t", "", "1", "", 900, 0);
     uint32_t cursor = 0;
-    alert_store_gc(w.alerts, at(100), &cursor, 100);
+    alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &cursor, 100);
     assert_false(s->listed);
     const fingerprint fp = s->fp;
     assert_ptr_equal(alert_store_get(w.alerts, fp), s); /* its own copy, as upstream */
@@ -260,7 +260,7 @@ static void old_rules_are_retired_in_slices_while_new_ones_take_alerts_over(void
     put(&w, "collected", "", "1", "", 5, 0);
     put(&w, "unconcerned", "", "", "", 5, 0);
     put(&w, "other", "", "1", "", 900, 0);
-    alert_store_gc(w.alerts, at(10), &(uint32_t){ 0 }, 100);
+    alert_store_gc(w.alerts, ALERT_GC_ALL, at(10), &(uint32_t){ 0 }, 100);
     struct inhibitor *old = w.in;
     w.in = inhibitor_new(&w.rule, 1, w.alerts);
     assert_false(muted(&w, t, 10));
@@ -308,7 +308,7 @@ static void a_source_of_several_rules_is_let_go_by_all_of_them(void **state)
     const fingerprint fp = s->fp;
     put(&w, "s", "1", "", "", 100, 1);
     assert_int_equal(s->refs, 2);
-    alert_store_gc(w.alerts, at(100), &(uint32_t){ 0 }, 100);
+    alert_store_gc(w.alerts, ALERT_GC_ALL, at(100), &(uint32_t){ 0 }, 100);
     inhibitor_gc(w.in, at(100));
     assert_null(alert_store_get(w.alerts, fp));
     assert_false(muted(&w, put(&w, "t", "", "1", "", 900, 0), 50));

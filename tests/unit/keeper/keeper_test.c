@@ -274,6 +274,44 @@ static void resolved_alerts_are_collected_each_interval_two_thousand_a_step(void
     end(&w);
 }
 
+static size_t left_after_making_room(struct world *w)
+{
+    feed(w, (struct dispatch_event){ .kind = DISPATCH_SHORT });
+    run(w, 1, true);
+    return alerts_count(w);
+}
+
+static void short_of_memory_alerts_go_that_are_told_and_over_for_a_minute(void **state)
+{
+    (void)state;
+    struct world w;
+    prepare(&w);
+    w.options.alerts_gc_ms = HOUR_MS;
+    start(&w);
+    put_alert(&w, "over", 0);
+    run(&w, 70000, true);
+    assert_int_equal(left_after_making_room(&w), 1); /* no group has seen it */
+    configure(&w, 1);
+    run(&w, 1000, true);
+    put_alert(&w, "fires", HOUR_MS);
+    run(&w, 1000, true);
+    put_alert(&w, "untold", 40000);
+    run(&w, 1000, true);
+    put_alert(&w, "recent", 300000);
+    run(&w, 120000, true);
+    assert_int_equal(left_after_making_room(&w), 3);
+    assert_null(slot_of(&w, "over"));
+    run(&w, 220000, true); /* the second flush of their groups is past */
+    struct dispatch_view *view = dispatch_view(keeper_dispatch(w.k), now(&w).wall, true);
+    assert_int_equal(left_after_making_room(&w), 2);
+    assert_int_equal(atomic_load(&view->refs), 1);
+    dispatch_view_release(view);
+    run(&w, 20000, true);
+    assert_int_equal(left_after_making_room(&w), 1);
+    assert_non_null(slot_of(&w, "fires"));
+    end(&w);
+}
+
 static void gauges_are_collected_of_all_that_is_kept(void **state)
 {
     (void)state;
@@ -395,6 +433,7 @@ int main(void)
         cmocka_unit_test(an_end_is_newer_than_what_a_clock_that_is_ahead_wrote),
         cmocka_unit_test(what_the_dispatcher_did_is_noted_once),
         cmocka_unit_test(resolved_alerts_are_collected_each_interval_two_thousand_a_step),
+        cmocka_unit_test(short_of_memory_alerts_go_that_are_told_and_over_for_a_minute),
         cmocka_unit_test(gauges_are_collected_of_all_that_is_kept),
         cmocka_unit_test(a_keeper_that_stops_refuses_asks_and_is_done_after_a_snapshot),
         cmocka_unit_test(at_the_end_alerts_that_wait_are_taken_and_commands_refused),

@@ -252,7 +252,7 @@ static void answers_agree_with_a_plain_search_through_a_random_life(void **state
             silencer_step(w.sl, 1 + (size_t)rng_below(&w.rng, 40));
         if (now % 100 == 99) {
             uint32_t cursor = 0;
-            alert_store_gc(w.alerts, at(now), &cursor, SIZE_MAX);
+            alert_store_gc(w.alerts, ALERT_GC_ALL, at(now), &cursor, SIZE_MAX);
             size_t from = 0;
             silence_store_gc(w.silences, at(now), &from, SIZE_MAX);
         }
