@@ -81,6 +81,7 @@ struct http_call {
     struct str redirected_to;
     int redirect_status;
     unsigned files_share;     /* not 0: it opens nothing beyond that (ERR_LIMIT), and keeps nothing beyond FILES_SHARE_KEPT */
+    struct str secret;        /* one in the body or in `headers`: a refusal that quotes it has x there, as for credentials */
     bool secret_url;          /* errors show <redacted>; a refusal that quotes its path or query has x there */
     bool endless;             /* silence is no failure, but a machine that is gone is noticed within a minute */
     bool any_address;         /* new connections go to any of the host's addresses, by turns */
