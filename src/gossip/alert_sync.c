@@ -28,6 +28,7 @@
 #define ENTRY_BYTES    24
 #define NAME_BYTES_MAX 255
 #define PEERS_MAX      8192
+#define PEERS_FEW      4
 #define PEERS_ROUND    16    /* asked in one round: all, in a usual cluster, else so many at random */
 #define ENTRIES_MAX    8192  /* in one message */
 #define EXPIRING_MAX   32768 /* named in one digest */
@@ -191,8 +192,8 @@ static void peer_up(struct alert_sync *s, struct str name)
     s->peers[s->peers_count++] = p;
     map_put(&s->by_name, p->name, p);
     ASSERT(s->by_name.count == s->peers_count);
-    /* A newcomer, or one that was away: do not wait for the round. */
-    s->round_at = mono_min(s->round_at, mono_add(s->now, (int64_t)rng_below(&s->rng, 1000)));
+    /* A newcomer, or one that was away: do not wait for the round. Where many see it come, they do not all ask at once. */
+    s->round_at = mono_min(s->round_at, mono_add(s->now, (int64_t)rng_below(&s->rng, s->peers_count <= PEERS_FEW ? 50 : 1000)));
 }
 
 static void peer_down(struct alert_sync *s, struct str name)
