@@ -203,6 +203,7 @@ bool scraping_start(const struct process *p, struct storage *storage, struct dis
         .user_agent = USER_AGENT, .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .tolerance_ms = o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1, .seed = p->seed,
         .offset_seed = str_hash(p->hostname, 0), .failed = scrape_failed, .arg = s,
+        .replica_since = o->cluster_peers.n && !o->agent ? clock_wall_ms() : 0,
     };
     const struct discovery_options discovery = {
         .loop = s->loop, .fs = p->fs, .user_agent = USER_AGENT, .stats = stats, .purpose = "scrape",

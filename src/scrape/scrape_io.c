@@ -28,6 +28,7 @@
 #include "model/sample.h"
 #include "scrape/content_int.h"
 #include "scrape/intake_int.h"
+#include "scrape/missed_int.h"
 #include "scrape/schedule_int.h"
 #include "scrape/series_int.h"
 #include "wire/unpack.h"
@@ -75,7 +76,7 @@ struct scrape {
     struct target *target;
     struct scrape_job *job, *next_job; /* next_job: from the next turn on */
     enum stage stage;
-    bool stopping, mark;
+    bool stopping, mark, has_stored;
     struct schedule schedule;
     struct loop_timer timer;
     struct scrape_cache cache;
@@ -214,12 +215,14 @@ static void append_report(struct scrape *s, enum report which, wall_ms t, double
     }
 }
 
-static void commit(struct scrape *s)
+static bool commit(struct scrape *s)
 {
     struct err err = { 0 };
-    if (!append_commit(s->appender, &err))
+    bool ok = append_commit(s->appender, &err);
+    if (!ok)
         log_error("Scrape commit failed", LOG_STR("target", s->target->url), LOG_ERR(&err));
     s->appender = NULL;
+    return ok;
 }
 
 static struct intake_page page_of(const struct scrape *s)
@@ -342,7 +345,10 @@ static void conclude(struct scrape *s, const struct intake_counts *n)
     ASSERT(s->stage == READING);
     if (s->appender) {
         report(s, n);
-        commit(s);
+        if (commit(s) && !s->has_stored && sh->scraper->o.replica_since) {
+            s->has_stored = true;
+            missed_ends_mark(sh->scraper->o.storage, &s->rules, sh->scraper->o.replica_since, s->t);
+        }
     } else {
         target_report(s->target, s->began, stopwatch_seconds(s->watch), n->left_out, &s->err);
     }

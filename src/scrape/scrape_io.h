@@ -25,6 +25,7 @@ struct scraper_options {
     bool type_and_unit;       /* of a family become labels of its series */
     uint64_t seed;            /* of hashes in memory */
     uint64_t offset_seed;     /* of the place in the interval; differs between replicas */
+    wall_ms replica_since;    /* ends that were missed before this are marked; 0: none are */
     /* May be NULL. A scrape failed; for scrape_failure_log_file. Any of the scraping threads. */
     void (*failed)(void *arg, const struct scrape_config *job, const struct target *t, struct str why);
     void *arg;

@@ -374,8 +374,33 @@ def answers_are_taken_and_told_as_by_go():
     expect_errors([(last(text), *way, error) for text, error in answers for way in ways])
 
 
+def a_replica_marks_what_ended_while_it_was_away():
+    body = [b"stays 1\ngoes 1\n"]
+    exporter = Exporter({"metrics": lambda connection: answer(connection, body[0])})
+    config = CONFIG % f"- {{job_name: j, static_configs: [{{targets: ['127.0.0.1:{exporter.port}']}}]}}"
+    config += "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n"
+
+    def start(folder, *peers):
+        return Server(config, storage=folder, cluster=f"127.0.0.1:{free_port()}",
+                      extra=[f"--storage.tsdb.path={folder}/tsdb", "--cluster.settle-timeout=0s", *peers])
+
+    def has(server, query):
+        return bool(json.loads(call(server.port, "GET", "/api/v1/query?query=" + urllib.parse.quote(query))[2])["data"]["result"])
+    ways = [(scratch(), "--cluster.peer=127.0.0.1:1"), (scratch(),)]
+    for server in [start(*way) for way in ways]:
+        wait_for("the first page is stored", lambda: has(server, "goes"), 20)
+        server.stop()
+    body[0] = b"stays 2\n"
+    replica, single = servers = [start(*way) for way in ways]
+    for server in servers:
+        wait_for("a scrape after the first is stored", lambda: has(server, "sum_over_time((stays == 2)[1m:500ms]) > 8"), 20)
+    assert not has(replica, "goes") and has(replica, "stays")
+    assert has(single, "goes")  # as in Prometheus
+
+
 if __name__ == "__main__":
-    main([hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
+    main([a_replica_marks_what_ended_while_it_was_away,
+          hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
           long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file,
           name_servers_are_tried_in_turn_however_they_are_written, hanging_targets_leave_descriptors_to_paging,
           names_without_an_answer_leave_descriptors_to_paging, more_sound_targets_than_descriptors_are_all_up,
