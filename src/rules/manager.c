@@ -16,6 +16,8 @@
 #include "crypto/hash.h"
 #include "rules/rules_int.h"
 
+#define FIRST_SCRAPE_NS (15 * RULE_NS_PER_SECOND) /* waited for at most: alerts from before the start run out meanwhile */
+
 struct schedule {
     struct rule_group *group;
     rule_time at;
@@ -112,7 +114,8 @@ static bool take_turn(struct schedule *s, bool has_peers, rule_time now, struct 
         s->blind_until = now + RULE_NS_PER_SECOND;
     s->behind = true;
     s->working = s->at >= s->blind_until;
-    stats_scheduled(s->group, (size_t)turns, (size_t)turns - s->working);
+    if (s->working || turns > 1)
+        stats_scheduled(s->group, (size_t)turns, (size_t)turns - s->working);
     *out = (struct rule_work){ .group = s->group, .turn = { .at = s->at, .now = now } };
     return s->working;
 }
@@ -229,6 +232,8 @@ void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group
         v[i] = MEM_NEW(struct schedule);
         v[i]->group = groups[i];
         v[i]->at = rule_turn_before(&groups[i]->spec, now);
+        if (m->has_peers && groups[i]->spec.restores)
+            v[i]->blind_until = now + RULE_NS_PER_SECOND + (interval_ns(v[i]) < FIRST_SCRAPE_NS ? interval_ns(v[i]) : FIRST_SCRAPE_NS);
     }
     mem_sort(v, n, sizeof *v, schedule_order);
     for (size_t i = 0; i < n; i++) {

@@ -419,6 +419,27 @@ static void among_peers_a_group_that_slept_waits_for_new_samples_once(void **sta
     end(&w);
 }
 
+static void among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does_not(void **state)
+{
+    (void)state;
+    const rule_time turn = turn_after("g", START);
+    const struct { bool has_peers, restores; rule_time start, first; } rows[] = {
+        { true, true, turn - SECOND, turn + 10 * SECOND },  { true, true, turn - SECOND + 1, turn + 20 * SECOND },
+        { true, false, turn - SECOND, turn },               { false, true, turn - SECOND, turn },
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct world w;
+        begin_counting(&w);
+        rule_manager_free(w.m);
+        w.m = rule_manager_new(w.stats, rows[i].has_peers);
+        apply(&w, rows[i].start, &(struct shape){ .group = "g", .name = "r", .expr = "1", .restores = rows[i].restores }, 1);
+        run_until(&w, rows[i].first);
+        assert_true(w.evaluated == 1 && w.last_at == rows[i].first);
+        assert_true(metric_seen_in(w.registry, "prometheus_rule_group_iterations_missed_total", "f;g") == 0);
+        end(&w);
+    }
+}
+
 static void turns_are_counted_whether_they_were_missed_or_not(void **state)
 {
     (void)state;
@@ -554,6 +575,7 @@ int main(void)
         cmocka_unit_test(the_offset_is_prometheuss_hash_of_file_and_name),
         cmocka_unit_test(the_deadline_is_the_first_turn_of_a_group_that_is_not_worked_on),
         cmocka_unit_test(among_peers_a_group_that_slept_waits_for_new_samples_once),
+        cmocka_unit_test(among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does_not),
         cmocka_unit_test(turns_are_counted_whether_they_were_missed_or_not),
         cmocka_unit_test(a_list_is_by_file_then_name_and_outlives_its_groups_time),
         cmocka_unit_test(a_group_that_did_not_change_goes_on_as_it_is),
