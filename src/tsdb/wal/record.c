@@ -285,6 +285,27 @@ static bool schema_known(int32_t schema)
     return schema == HISTOGRAM_SCHEMA_CUSTOM || (schema >= HISTOGRAM_SCHEMA_MIN && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
 }
 
+/* What a chunk relies on. Counts are not judged: older versions took some that would be refused now. */
+static bool spans_fit(const struct histogram_span *v, size_t n, size_t buckets)
+{
+    uint64_t total = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (i > 0 && v[i].offset < 0)
+            return false;
+        total += v[i].length;
+    }
+    return total == buckets;
+}
+
+static bool layout_fits(const struct int_histogram *h, const struct float_histogram *fh)
+{
+    if (h)
+        return spans_fit(h->positive.spans, h->positive.spans_count, h->positive.deltas_count) &&
+               spans_fit(h->negative.spans, h->negative.spans_count, h->negative.deltas_count);
+    return spans_fit(fh->positive.spans, fh->positive.spans_count, fh->positive.buckets_count) &&
+           spans_fit(fh->negative.spans, fh->negative.spans_count, fh->negative.buckets_count);
+}
+
 static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int64_t t, bool is_float)
 {
     r->histograms = room(r, SLOT_HISTOGRAMS, r->histograms, sizeof *r->histograms);
@@ -297,7 +318,7 @@ static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int
     if (c->bad)
         return;
     int32_t schema = is_float ? s->fh->schema : s->h->schema;
-    if (!schema_known(schema))
+    if (!schema_known(schema) || !layout_fits(s->h, s->fh))
         return;
     if (schema > HISTOGRAM_SCHEMA_MAX && is_float)
         float_histogram_reduce(&r->arena, s->fh, HISTOGRAM_SCHEMA_MAX);

@@ -71,7 +71,7 @@ struct record {
     struct arena arena; /* labels and histograms of this record */
 };
 /* ERR_CORRUPT: the body does not fit its type. Unknown types are no error (type RECORD_UNKNOWN); histograms of
- * unknown schemas are left out. */
+ * unknown schemas, or whose spans and buckets disagree, are left out. */
 MUST_CHECK bool record_decode(struct record *r, struct str bytes, struct err *err);
 /* Of the samples, histograms and exemplars in it. */
 struct wal_bounds record_bounds(const struct record *r);
