@@ -242,6 +242,12 @@ static inline struct head_series *by_ref(struct head *h, series_ref ref, uint32_
     return s;
 }
 
+/* Without the stripe. */
+static inline bool has_many_chunks(const struct head_series *s)
+{
+    return __atomic_load_n(&s->full_count, __ATOMIC_RELAXED) >= FULL_CHUNKS_REFUSED;
+}
+
 static struct head_series *target(struct head_appender *a, series_ref *ref, const struct labels *ls, uint32_t *slot,
                                   enum append_status *status)
 {
@@ -267,6 +273,11 @@ static struct head_series *target(struct head_appender *a, series_ref *ref, cons
             }
             *ref = head_handle(*slot, s->ref);
         } while (!by_ref(h, *ref, slot));
+    }
+    if (UNLIKELY(has_many_chunks(s)) && !a->base.options.is_vital) {
+        *status = refuse(a, APPEND_SERIES_CAPPED);
+        err_set(&a->base.detail, ERR_INVALID, "too many chunks in the head");
+        return NULL;
     }
     uint16_t unlogged_by = __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED);
     if (UNLIKELY(unlogged_by != 0 && unlogged_by != a->number))
@@ -422,7 +433,8 @@ static enum append_status head_sample(struct appender *base, series_ref *ref, co
     uint32_t slot;
     bool goes_on = a->n % ROOM_SAMPLES != 0 && a->n != a->capacity && t >= a->lowest && a->kinds.count == 0;
     struct head_series *s = goes_on ? by_ref(a->h, *ref, &slot) : NULL;
-    if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 || t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED)))
+    if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 || t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED) ||
+                 has_many_chunks(s)))
         return any_sample(a, ref, ls, t, v);
     if (slot % SERIES_PER_SEGMENT < SERIES_PER_SEGMENT - SERIES_AHEAD) { /* series that were made together are written together */
         __builtin_prefetch(s + SERIES_AHEAD, 1);

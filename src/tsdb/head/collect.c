@@ -52,7 +52,7 @@ static void drop_below(struct head *h, struct head_series *s, int64_t mint)
         n++;
     if (n) {
         memmove(s->full, s->full + n, (s->full_count - n) * sizeof *s->full);
-        s->full_count = (uint16_t)(s->full_count - n);
+        series_set_full_count(s, s->full_count - n);
         counter_add(&h->stats.chunks_removed, n);
     }
     if (s->open != OPEN_NONE && s->floats.t < mint) {

@@ -37,6 +37,7 @@
 #define OOO_CHUNK_SAMPLES     32
 #define CHUNK_SPAN_MAX_MS     (49 * 24 * 3600 * INT64_C(1000)) /* fits head_chunk.span */
 #define FULL_CHUNKS_MAX       50000 /* of a series; with the slack of their list they fit 16 bits */
+#define FULL_CHUNKS_REFUSED   40000 /* appends are refused from here on; the rest is room for batches that are on their way */
 #define BLOCK_MS              (2 * 3600 * INT64_C(1000))
 #define SERIES_PER_SEGMENT    2048
 #define SERIES_SEGMENTS       32768 /* 67 million series */
@@ -250,6 +251,10 @@ void head_sort(const struct head *h, uint32_t *slots, size_t n);
 
 /* ---- series.c: samples of one series; its stripe is held ---- */
 
+static inline void series_set_full_count(struct head_series *s, size_t n) /* appenders look at it without the stripe */
+{
+    __atomic_store_n(&s->full_count, (uint16_t)n, __ATOMIC_RELAXED);
+}
 static inline bool series_is_crowded(const struct head_series *s)
 {
     return s->full_count + (s->open != OPEN_NONE) > FULL_CHUNKS_MAX;

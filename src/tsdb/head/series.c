@@ -48,7 +48,8 @@ void series_add_mapped(struct head *h, struct head_series *s, const struct mappe
         s->full = v;
         s->full_capacity = u16_from_size(got / sizeof *v);
     }
-    s->full[s->full_count++] = (struct head_chunk){ c->ref, c->mint, (uint32_t)(c->maxt - c->mint) };
+    s->full[s->full_count] = (struct head_chunk){ c->ref, c->mint, (uint32_t)(c->maxt - c->mint) };
+    series_set_full_count(s, s->full_count + 1u);
     if (s->open == OPEN_NONE)
         s->floats.t = c->maxt;
 }
@@ -57,7 +58,8 @@ void series_drop_chunks(struct head *h, struct head_series *s)
 {
     pool_give(&h->pool, s->full, s->full_capacity * sizeof *s->full);
     s->full = NULL;
-    s->full_count = s->full_capacity = 0;
+    s->full_capacity = 0;
+    series_set_full_count(s, 0);
     pieces_free(&h->pool, &s->bytes);
     s->floats = (struct xor_state){ 0 };
     if (s->extra)
