@@ -163,8 +163,9 @@ static const struct known only_read[] = {
     /* Fields in any order, unknown ones too; a type that is unknown. */
     { "06 01 08 03 0448454c50 0168 0178 0179 04554e4954 0175  02 02 00", "6: 1@0/u/h 2@2//", 2 },
     /* Spans as large as they may be; buckets up to the last byte. */
-    { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "02 ffffffff0f ffffffff0f feffffff0f 00  00 00 00",
-      "7: 5@100=h0/0 zero 0:0 of 0, sum 0 +(-2147483648,4294967295)(2147483647,0) - in [100,100]", 2 },
+    { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "02 ffffffff0f 00 feffffff0f 00  00 00 00",
+      "7: 5@100=h0/0 zero 0:0 of 0, sum 0 +(-2147483648,0)(2147483647,0) - in [100,100]", 2 },
+    { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 00 ffffffff0f  00 00 00", "7:", 2 }, /* left out: it lacks its buckets */
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "00 04 0000 0000 0000 0000 00 00",
       "7: 5@100=h0/0 zero 0:0 of 0, sum 0 + -(0,0)(0,0)(0,0)(0,0) in [100,100]", 2 },
     { "07" FIRST "00 00 00 00" ZERO "00 00" ZERO "01 8180808010 00  00 00 00", "corrupt", 2 },
