@@ -239,7 +239,7 @@ enum append_status {
     APPEND_EXEMPLAR_OUT_OF_ORDER,
     APPEND_EXEMPLAR_TOO_LONG,
     APPEND_REFUSED,       /* the store takes nothing now: its bound on memory is reached while the disk is full */
-    APPEND_SERIES_CAPPED, /* the series is new, and memory is short; others are taken */
+    APPEND_SERIES_CAPPED, /* the series is new and memory is short, or it has too many chunks; others are taken */
 };
 
 struct append_options {

@@ -63,7 +63,7 @@ static bool delete_series(struct storage *st, const struct matchers *sets, size_
     }
     block_list_release(&l);
     lock_give(&db->work);
-    return ok;
+    return ok && tsdb_catch_up(db, err); /* or a restart would bring back what was said to be gone */
 }
 
 /* ---- cleaning ---- */
