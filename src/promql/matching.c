@@ -39,10 +39,12 @@ static struct str signature(struct matching *z, struct labels ls)
 
 static bool duplicate_one(struct matching *z, struct labels sig, struct labels before, struct labels now)
 {
+    const char *a = note_labels(z->ev, before), *b = note_labels(z->ev, now);
+    const bool in_order = strcmp(a, b) <= 0; /* as upstream: the same words from run to run */
     return eval_fail(z->ev,
                      "found duplicate series for the match group %s on the %s hand-side of the operation: [%s, %s];many-to-many "
                      "matching not allowed: matching labels must be unique on one side",
-                     note_labels(z->ev, sig), z->swapped ? "left" : "right", note_labels(z->ev, now), note_labels(z->ev, before));
+                     note_labels(z->ev, sig), z->swapped ? "left" : "right", in_order ? a : b, in_order ? b : a);
 }
 
 static uint8_t *any_cells(struct eval *ev, const struct vector *v, size_t n)

@@ -419,35 +419,12 @@ static bool PRINTF_LIKE(2, 3) mismatch(struct buf *why, const char *fmt, ...)
     return false;
 }
 
-/* "... operation: [{a}, {b}];many-to-many ..." with the two series the other way round: which one is named first is a matter of the
- * order in which a store gives them, and upstream's scripts have both. */
-static bool same_but_order(struct str want, struct str got)
-{
-    const struct str opening = STR("hand-side of the operation: ["), middle = STR("}, {"), closing = STR("];many-to-many");
-    size_t at = str_find(got, opening), end = str_find(got, closing);
-    if (at == STR_NPOS || end == STR_NPOS || end < at + opening.n)
-        return false;
-    struct str pair = str_sub(got, at + opening.n, end - at - opening.n);
-    size_t cut = str_find(pair, middle);
-    if (cut == STR_NPOS)
-        return false;
-    struct buf b = { 0 };
-    buf_str(&b, str_sub(got, 0, at + opening.n));
-    buf_str(&b, str_from(pair, cut + middle.n - 1));
-    buf_c(&b, ", ");
-    buf_str(&b, str_sub(pair, 0, cut + 1));
-    buf_str(&b, str_from(got, end));
-    bool same = str_eq(buf_view(&b), want);
-    buf_deinit(&b);
-    return same;
-}
-
 static bool text_fits(const struct expect *e, struct str text)
 {
     if (e->kind == EXPECT_ANY)
         return true;
     if (e->kind == EXPECT_MESSAGE)
-        return str_eq(e->text, text) || same_but_order(e->text, text);
+        return str_eq(e->text, text);
     struct err err = { 0 };
     struct regex *re = regex_compile(e->text, 0, &err);
     bool ok = re && regex_match(re, text);
