@@ -88,7 +88,7 @@ def a_rule_fires_and_ends_with_one_notification_each():
 def a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
     sink, ports = Sink(), [free_port(), free_port()]
     pair = [start(f"r{i}", sink, [f"--cluster.peer=127.0.0.1:{ports[1 - i]}", f"--cluster.peer-name=r{i}", "--cluster.peer-timeout=1s",
-                                  "--cluster.settle-timeout=5s"], f"127.0.0.1:{ports[i]}") for i in range(2)]
+                                  "--cluster.settle-timeout=5s"], f"127.0.0.1:{ports[i]}", resend="1m") for i in range(2)]
     for server in pair:
         wait_for("the pair", lambda s=server: len(get_json(s.port, "/api/v2/status")["cluster"]["peers"]) == 2)
     for server in pair:
