@@ -204,8 +204,37 @@ static void mute_again(struct stage_call *c, struct run *r)
     spend(c, f->alerts_count);
 }
 
+/* The alerts that the last message told as resolved. */
+struct told_ends {
+    struct wire_time at;
+    const uint64_t *hashes; /* ascending */
+    size_t n;
+};
+
+static int by_hash(const void *a, const void *b)
+{
+    return *(const uint64_t *)a < *(const uint64_t *)b ? -1 : *(const uint64_t *)a > *(const uint64_t *)b;
+}
+
+static bool end_was_told(const struct told_ends *told, const struct alert_slot *s)
+{
+    return told->n && bsearch(&s->value->nflog_hash, told->hashes, told->n, sizeof *told->hashes, by_hash);
+}
+
+/* A replica that was away may have a later re-send than the one that ran out with its peers, and pass it on. That is no news after
+ * their "resolved": rules repeat what still fires, and that is waited for. Not of a sender that may say it only once, not of what
+ * is too young to have run out (it fires anew), and not by a clock that is ahead, which no re-send would catch up with. */
+static bool fires_by_older_word(const struct stage_call *c, const struct told_ends *told, const struct alert_slot *s)
+{
+    if (wire_time_cmp(s->updated_at, told->at) >= 0 || wire_time_cmp(told->at, c->wall) > 0)
+        return false;
+    int64_t lasts_ms = wire_time_to_ms(s->ends_at) - wire_time_to_ms(s->updated_at);
+    return wire_time_to_ms(told->at) - wire_time_to_ms(s->value->starts_at) >= lasts_ms && end_was_told(told, s) &&
+           alert_source_of_url(s->value->family->generator_url);
+}
+
 /* The alerts that are left are looked at again, for this integration. `anew`: also whether they fire. */
-static void look_again(struct stage_call *c, struct run *r, bool anew)
+static void look_again(struct stage_call *c, struct run *r, const struct told_ends *told, bool anew)
 {
     struct notify_flush *f = r->flush;
     ASSERT(f->left <= r->left); /* what a run has muted stays so */
@@ -215,6 +244,8 @@ static void look_again(struct stage_call *c, struct run *r, bool anew)
     for (size_t i = 0; i < f->alerts_count; i++) {
         const struct notify_alert *a = &f->alerts[i];
         enum alert_state state = anew ? alert_slot_state(a->slot, c->wall) : state_seen(r, i);
+        if (state == ALERT_FIRING && fires_by_older_word(c, told, a->slot))
+            state = ALERT_HELD;
         states[i] = (uint8_t)state;
         if (!a->muted)
             lists_add(l, state, a->slot->value->nflog_hash);
@@ -261,22 +292,16 @@ bool notify_is_said(struct stage_call *c, struct run *r)
     return nflog_query(c->nt->log, &c->nt->scratch, r->key, &entry) && compare(c, r, true, &entry) == NOTIFY_REASON_NONE;
 }
 
-static int by_hash(const void *a, const void *b)
-{
-    return *(const uint64_t *)a < *(const uint64_t *)b ? -1 : *(const uint64_t *)a > *(const uint64_t *)b;
-}
-
 /* An alert is held since nobody listened when it ran out. A peer that told its end afterwards did listen. */
-static void release_what_ended(struct stage_call *c, struct run *r, const struct nflog_entry *entry)
+static void mind_what_ended(struct stage_call *c, struct run *r, const struct told_ends *told)
 {
-    const uint64_t *ended = sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count);
-    for (size_t i = 0; i < r->flush->alerts_count; i++) {
-        struct notify_alert *a = &r->flush->alerts[i];
-        if (state_seen(r, i) != ALERT_HELD || wire_time_cmp(entry->timestamp, a->slot->ends_at) < 0 ||
-            !bsearch(&a->slot->value->nflog_hash, ended, entry->resolved_count, sizeof *ended, by_hash))
-            continue;
-        alert_store_release(c->nt->alerts, a->slot);
-        r->look = true;
+    for (size_t i = 0; told->n && i < r->flush->alerts_count; i++) {
+        struct alert_slot *s = r->flush->alerts[i].slot;
+        enum alert_state seen = state_seen(r, i);
+        bool released = seen == ALERT_HELD && wire_time_cmp(told->at, s->ends_at) >= 0 && end_was_told(told, s);
+        if (released)
+            alert_store_release(c->nt->alerts, s);
+        r->look = r->look || released || (seen == ALERT_FIRING && fires_by_older_word(c, told, s));
     }
 }
 
@@ -294,10 +319,11 @@ static enum notify_reason decide(struct stage_call *c, struct run *r, struct nfl
     if (overtaken)
         r->looked_for = entry->timestamp;
     mute_again(c, r);
-    if (r->hashes->held_count && entry->resolved_count)
-        release_what_ended(c, r, entry);
+    const struct told_ends told = { entry->timestamp, sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count),
+                                    entry->resolved_count };
+    mind_what_ended(c, r, &told);
     if (overtaken || r->look || f->left < r->left)
-        look_again(c, r, overtaken || r->look);
+        look_again(c, r, &told, overtaken || r->look);
     r->look = false;
     return f->left ? compare(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
 }

@@ -16,21 +16,22 @@ receivers: [{{name: hook, webhook_configs: [{{url: "{hook}"}}]}}]
 
 
 class Page(http.server.BaseHTTPRequestHandler):
-    event = None
+    event, hidden_from = None, ()
 
     def do_GET(self):
         self.send_response(200)
         self.send_header("Content-Type", "text/plain; version=0.0.4")
         self.end_headers()
-        self.wfile.write(f'trouble{{event="{Page.event}"}} 1\n'.encode() if Page.event else b"calm 1\n")
+        shown = Page.event and self.client_address[0] not in Page.hidden_from
+        self.wfile.write(f'trouble{{event="{Page.event}"}} 1\n'.encode() if shown else b"calm 1\n")
 
     def log_message(self, *_):
         pass
 
 
 class Replica(NetNode):
-    def __init__(self, cluster, index):
-        super().__init__(cluster, index, extra=[f"--cluster.peer-name=r{index}", f"--storage.tsdb.path={scratch()}"])
+    def __init__(self, cluster, index, flags):
+        super().__init__(cluster, index, extra=[f"--cluster.peer-name=r{index}", f"--storage.tsdb.path={scratch()}", *flags])
         self.home = scratch()
 
     def begin(self, wait=True, **_):
@@ -40,7 +41,8 @@ class Replica(NetNode):
         return any(a["labels"]["event"] == event for a in self.ask("GET", "/api/v1/alerts")["data"]["alerts"])
 
 
-def cluster():
+@contextlib.contextmanager
+def cluster(*flags):
     c, rules = NetCluster(3, start=False), os.path.join(scratch(), "rules.yml")
     page = http.server.ThreadingHTTPServer((f"{NET}.1", 0), Page)
     page.handle_error = lambda *_: None  # its clients are killed
@@ -48,15 +50,16 @@ def cluster():
     with open(rules, "w", encoding="ascii") as f:
         f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 5s}]}]")
     c.config = CONFIG.format(rules=rules, page=f"{NET}.1:{page.server_port}", hook=c.sink.url)
-    c.nodes = [Replica(c, i) for i in range(3)]
-    return c
+    c.nodes = [Replica(c, i, flags) for i in range(3)]
+    try:
+        c.start()
+        yield c
+    finally:
+        c.end()
 
 
 def each_event_is_told_once_and_so_is_its_end():
-    with contextlib.ExitStack() as afterwards:
-        c = cluster()
-        afterwards.callback(c.end)
-        c.start()
+    with cluster() as c:
         first = c.nodes[0]
         events = {  # what happens, and what ends it once the alert has been told
             "restart": (lambda: (first.stop(), first.begin()), lambda: None),
@@ -81,5 +84,28 @@ def each_event_is_told_once_and_so_is_its_end():
         assert all(told(event) == ["firing", "resolved"] for event in events), {event: told(event) for event in events}
 
 
+def a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others():
+    """Only the sleeper's rule knows the alert, as when the others have just been restarted. Their copies run out before its own."""
+    with cluster("--rules.alert.resend-delay=5s") as c:
+        *others, sleeper = c.nodes
+
+        def ends_at():
+            return max(a["endsAt"] for a in sleeper.ask("GET", "/api/v2/alerts"))
+
+        def told():
+            return [body["status"] for body in c.sink.bodies()]
+        Page.event, Page.hidden_from = "sleep", [n.host for n in others]
+        wait_for("it is told", told, 60, 0.1)
+        for _ in range(2):
+            wait_for("it is re-sent", lambda before=ends_at(): ends_at() > before, 30, 0.1)
+        sleeper.signal(signal.SIGSTOP)
+        Page.event, Page.hidden_from = None, ()
+        wait_for("its end is told", lambda: "resolved" in told(), 60, 0.1)
+        sleeper.signal(signal.SIGCONT)
+        wait_for("it has ended everywhere", lambda: not any(n.ask("GET", "/api/v2/alerts") for n in c.nodes), 60, 0.1)
+        time.sleep(3 * c.peer_timeout)
+        assert told() == ["firing", "resolved"], told()
+
+
 if __name__ == "__main__":
-    main([each_event_is_told_once_and_so_is_its_end])
+    main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others])

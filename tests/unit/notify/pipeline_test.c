@@ -1173,6 +1173,59 @@ static void held_alert_whose_end_a_peer_has_told_is_over(void **state)
     end(&w);
 }
 
+static struct alert_slot *put_by(struct world *w, const char *url, struct wire_time starts_at)
+{
+    struct label l[] = { { STR("alertname"), STR("A") } };
+    const struct alert_spec spec = { .labels = labels_normalize(l, 1), .generator_url = str_c(url), .starts_at = starts_at,
+                                     .ends_at = wire_time_add_ms(wall(w), 240000), .updated_at = wall(w) };
+    struct alert_slot *s;
+    alert_store_put(w->alerts, wall(w), &spec, &s);
+    return s;
+}
+
+/* It is heard at 0, for four minutes, and flushed at 20 s. */
+static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news(void **state)
+{
+    (void)state;
+    static const char rule[] = "http://p/graph?g0.expr=up";
+    static const struct {
+        const char *url;
+        int64_t starts_ms, told_ms;
+        bool of_another, pages;
+    } cases[] = {
+        { rule, -230000, 10000, false, false },
+        { rule, -229999, 10000, false, true }, /* no copy can have run out: it fires anew */
+        { rule, -600000, 0, false, true },     /* repeated since */
+        { rule, -600000, 1, false, false },
+        { rule, -600000, 20000, false, false },
+        { rule, -600000, 20001, false, true }, /* by a clock that is ahead */
+        { rule, -600000, 10000, true, true },
+        { "http://script", -600000, 10000, false, true }, /* may never say it again */
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct world w;
+        struct buf record = { 0 };
+        begin(&w, 1);
+        const struct wire_time heard = wall(&w), starts = wire_time_add_ms(heard, cases[i].starts_ms);
+        struct alert_slot *s = put_by(&w, cases[i].url, starts);
+        const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
+        const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .resolved = &hash, .resolved_count = 1 };
+        advance(&w, 20000);
+        nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &told, 3600 * 1000, &record);
+        flush(&w, s);
+        assert_int_equal(w.attempts_count, cases[i].pages);
+        if (!cases[i].pages) {
+            assert_int_equal(outcome(&w), 1);
+            flush(&w, put_by(&w, cases[i].url, starts));
+            assert_int_equal(w.attempts_count, 1);
+        }
+        assert_false(w.attempts[0].n->alerts[0].resolved);
+        buf_deinit(&record);
+        end(&w);
+    }
+}
+
 /* ---- Turns, to the millisecond. Of the peer timeout of 15 s, asking begins 7.5 s early, an answer has 1.5 s, a loan 3.75 s ---- */
 
 enum { HOUR_MS = 3600 * 1000 };
@@ -2812,6 +2865,7 @@ int main(void)
         cmocka_unit_test(refusal_of_a_borrowed_turn_does_not_use_up_the_own),
         cmocka_unit_test(borrowed_turn_that_hangs_makes_way_for_the_own),
         cmocka_unit_test(held_alert_whose_end_a_peer_has_told_is_over),
+        cmocka_unit_test(alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news),
         cmocka_unit_test(a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time),
         cmocka_unit_test(before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
         cmocka_unit_test(an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says),
