@@ -76,6 +76,7 @@ struct http_call {
     struct str unix_socket; /* path of one to connect to, whatever the URL says; empty: none */
     const struct http_client_config *config; /* NULL: the defaults (follow redirects, system's CAs, no proxy) */
     int64_t timeout_ms;       /* for the whole call, waiting included; 0: none */
+    int64_t answer_ms;        /* a request that goes out just before the timeout still gets so long for its answer */
     size_t response_bytes_max;/* 0: 64 KiB */
     /* Not empty: `url` was asked already (http_line.h), and answered with this Location; it is gone on from there. */
     struct str redirected_to;

@@ -277,12 +277,24 @@ static struct str certificate_name(const struct http_call_state *s)
     return c && c->tls_config.server_name.n ? c->tls_config.server_name : host_to_dial(s);
 }
 
-/* Connected, and nothing of the request sent yet: is it the right server? */
+/* Connected, and nothing of the request sent yet. */
 static int before_request(void *arg, char *remote, char *local, int remote_port, int local_port)
 {
     struct http_call_state *s = arg;
-    struct curl_tlssessioninfo *info = NULL;
     (void)remote, (void)local, (void)remote_port, (void)local_port;
+    if (!s->call)
+        return CURL_PREREQFUNC_ABORT;
+    mono_ms answered_by = mono_add(loop_now(s->client->loop), s->call->answer_ms);
+    if (timer_is_armed(&s->deadline.entry) && mono_before(s->deadline.entry.deadline, answered_by))
+        loop_timer_at(s->client->loop, &s->deadline, answered_by);
+    return CURL_PREREQFUNC_OK;
+}
+
+/* The same with TLS: is it the right server? */
+static int before_tls_request(void *arg, char *remote, char *local, int remote_port, int local_port)
+{
+    struct http_call_state *s = arg;
+    struct curl_tlssessioninfo *info = NULL;
     if (!s->call)
         return CURL_PREREQFUNC_ABORT;
     curl_easy_getinfo(s->easy, CURLINFO_TLS_SSL_PTR, &info);
@@ -292,7 +304,7 @@ static int before_request(void *arg, char *remote, char *local, int remote_port,
     else
         ok = trust_verify(s->trust, info->internals, certificate_name(s), &s->err);
     if (ok)
-        return CURL_PREREQFUNC_OK;
+        return before_request(s, remote, local, remote_port, local_port);
     curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
     return CURL_PREREQFUNC_ABORT;
 }
@@ -319,17 +331,15 @@ static bool set_tls(struct http_call_state *s, const struct http_tls_config *t, 
         return t->ca_file.n && err->code != ERR_INVALID ? err_wrap(err, "unable to read CA cert") : false;
     if (!get_client_certificate(s, t, err))
         return false;
-    curl_easy_setopt(e, CURLOPT_SSL_VERIFYPEER, 0L); /* before_request() does that */
+    curl_easy_setopt(e, CURLOPT_SSL_VERIFYPEER, 0L); /* before_tls_request() does that */
     curl_easy_setopt(e, CURLOPT_SSL_VERIFYHOST, 0L);
     curl_easy_setopt(e, CURLOPT_SSL_SESSIONID_CACHE, 0L); /* a resumed session would show no chain */
     curl_easy_setopt(e, CURLOPT_CAINFO, NULL);
     curl_easy_setopt(e, CURLOPT_CAPATH, arena_printf(&s->arena, "%s%.*s/%.*s", s->trust ? trust_label(s->trust) : "/insecure",
                                                      STR_ARG(s->proxy_label), STR_ARG(t->server_name))
                                             .p);
-    if (s->trust) {
-        curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
-        curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
-    }
+    if (s->trust)
+        curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_tls_request);
     if (s->materials[CALL_CERTIFICATE]) {
         curl_easy_setopt(e, CURLOPT_SSLCERT, material_path(s->materials[CALL_CERTIFICATE]));
         curl_easy_setopt(e, CURLOPT_SSLCERTTYPE, "PEM");
@@ -687,6 +697,9 @@ bool call_setup(struct http_call_state *s, struct err *err)
     const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
     if (!add_headers(s, c, err) || !set_proxy(s, c ? &c->proxy : NULL, tls, err))
         return false;
+    curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
+    if (s->call->answer_ms)
+        curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
     if (str_eq(u.scheme, STR("https")) && !set_tls(s, tls, err))
         return false;
     if (str_eq(u.scheme, STR("https")) && fits_url(tls->server_name) && !rename_host(s, tls->server_name, &u, err))

@@ -221,6 +221,30 @@ static void attempts_end_at_their_deadline(void **state)
     close(listener);
 }
 
+/* As when a name is resolved at last: the receiver has the page, and the next flush would send it again. */
+static void request_that_leaves_at_the_deadline_still_hears_its_answer(void **state)
+{
+    struct world w;
+    struct buf heard = { 0 };
+    uint16_t port;
+    int listener = listen_any(&port);
+    (void)state;
+    begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
+    const mono_ms deadline = mono_add(clock_mono(), 300);
+    attempt(&w, 1, deadline);
+    int fd = take_call(&w, listener);
+    hear(&w, fd, &heard, "}\n");
+    while (mono_before(clock_mono(), mono_add(deadline, 20)))
+        loop_turn(w.loop, 10);
+    reply(fd, "200 OK", "");
+    wait_result(&w, 1);
+    assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    end(&w);
+    buf_deinit(&heard);
+    close(fd);
+    close(listener);
+}
+
 /* Its turn among the replicas would be over before it is. */
 static void attempt_that_stood_in_line_for_too_long_is_given_back_unsent(void **state)
 {
@@ -352,6 +376,7 @@ int main(void)
         cmocka_unit_test(what_is_sent_is_answered_once),
         cmocka_unit_test(who_is_silent_delays_nobody_else),
         cmocka_unit_test(attempts_end_at_their_deadline),
+        cmocka_unit_test(request_that_leaves_at_the_deadline_still_hears_its_answer),
         cmocka_unit_test(attempt_that_stood_in_line_for_too_long_is_given_back_unsent),
         cmocka_unit_test(secrets_of_urls_stay_secret),
         cmocka_unit_test(tokens_serve_many_attempts),
