@@ -5,6 +5,7 @@ runs it for longer; the seed repeats the plan, not the interleaving. With TOCSIN
 import argparse
 import collections
 import contextlib
+import itertools
 import re
 import struct
 
@@ -19,7 +20,7 @@ SOON = 12  # from a silence until it must be known everywhere, and from the end 
 TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
 OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns")
 PARTITIONS = ("cut", "delay", "loss")  # in which replicas do not hear each other in time
-IN_DOUBT = "no answer heard"  # the receiver has taken it, and its sender could not know that, or not tell the others
+HALTS, HALTED = ("kill", "damage", "pause"), "halted in a delivery"  # the receiver has the page, and its sender cannot tell the others
 OF_OTHERS = ("receiver", "target", "bucket")
 
 PROMETHEUS = """
@@ -30,6 +31,7 @@ scrape_configs: {jobs}
 """
 
 Alert = collections.namedtuple("Alert", "name begin end tag")
+Page = collections.namedtuple("Page", "at name status node")
 Fault = collections.namedtuple("Fault", "kind node begin end skew", defaults=[0])
 
 
@@ -65,7 +67,7 @@ class Replica(NetNode):
 
     def __init__(self, world, index, disk, resolv, flags):
         self.disk, self.store, self.skew_file = disk, disk.path + "/store", write_file("skew", "\0" * 8)
-        flags = [f"--storage.tsdb.path={self.store}", *flags] + [f"--cluster.peer-name=n{index}"] * (index < 2)
+        flags = [f"--storage.tsdb.path={self.store}", f"--web.external-url=http://n{index}", *flags] + [f"--cluster.peer-name=n{index}"] * (index < 2)
         super().__init__(world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags)
 
     def begin(self, wait=True, **_):
@@ -306,9 +308,10 @@ class Trouble:
         self.outages.append(Alert(name, began, time.time(), ""))
         self.world.targets.down.remove(name)
 
-    def around(self, begin, end):
-        """What went wrong then that bears on notifications; the network needs a while to be whole again."""
-        return sorted({f.kind for f in self.faults if f.begin < end and begin < f.end + SOON} - {"target", "bucket"}) or ["nothing"]
+    def around(self, begin, end, nodes=None):
+        """What went wrong then, with these replicas or at all, that bears on notifications; the network needs a while to be whole again."""
+        kinds = {f.kind for f in self.faults if f.begin < end and begin < f.end + SOON and (not nodes or f.node in nodes)}
+        return sorted(kinds - {"target", "bucket"}) or ["nothing"]
 
 
 class Receiver(Sink):
@@ -324,41 +327,43 @@ class Receiver(Sink):
         if self.is_broken:
             return 500
         message = json.loads(body)
-        self.told.append((time.time(), message["groupLabels"]["alertname"], message["status"]))
+        self.told.append(Page(time.time(), message["groupLabels"]["alertname"], message["status"], int(message["externalURL"][-1])))
         return 200
 
 
-def why_twice(trouble, first, second):
-    """A partition; a replica that was halted as it delivered, or whose attempt ran out just as DNS answered; else all that was wrong."""
-    kinds = trouble.around(first - SOON, second)
-    halted = any(f.kind in ("kill", "damage", "pause") and abs(f.begin - first) < 0.25 for f in trouble.faults)
-    ran_out = second - first < 0.05 and any(f.kind == "dns" and 0 < first - f.end < 5 for f in trouble.faults)
-    return next(([k] for k in PARTITIONS if k in kinds), [IN_DOUBT] if halted or ran_out else kinds)
+def why_twice(trouble, pages, first, second):
+    """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; else all that
+    was wrong."""
+    if any(f.kind in HALTS and f.node == first.node and abs(f.begin - first.at) < 0.25 for f in trouble.faults):
+        return [HALTED]
+    senders = {p.node for p in pages if first.at <= p.at <= second.at}
+    kinds = trouble.around(first.at, second.at, senders)
+    return next(([k] for k in PARTITIONS if k in kinds), ["no partition", *trouble.around(first.at - SOON, second.at)])
 
 
 def judge(load, trouble, told):
     """{what: number or list of causes}."""
     by_alert = collections.defaultdict(list)
-    for at, name, status in told:
-        by_alert[name, status].append(at)
+    for page in told:
+        by_alert[page.name].append(page)
     out = {"alerts": 0, "of these by rules": len(trouble.outages), "notifications": len(told),
            "missed": [], "doubled": [], "resolved too early": [], "told though silenced": [], "latest first page, s": 0.0}
     for a in load.alerts + trouble.outages:
         again = min((o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin), default=float("inf"))
-        firing, resolved = ([t for t in by_alert[a.name, status] if a.begin <= t < again] for status in ("firing", "resolved"))
+        firing, resolved = ([p for p in by_alert[a.name] if p.status == status and a.begin <= p.at < again] for status in ("firing", "resolved"))
         if a.tag:
             if firing:
-                out["told though silenced"].append((a.name, trouble.around(a.begin - SOON, firing[0])))
+                out["told though silenced"].append((a.name, trouble.around(a.begin - SOON, firing[0].at)))
             continue
         out["alerts"] += 1
         if not firing or not resolved:
             out["missed"].append((a.name, "firing" if not firing else "resolved", round(a.end - a.begin), trouble.around(a.begin, a.end + SOON)))
             continue
-        out["latest first page, s"] = max(out["latest first page, s"], round(firing[0] - a.begin, 1))
-        for times in (firing, resolved):
-            out["doubled"] += [(a.name, why_twice(trouble, times[0], t)) for t in times[1:]]
-        if resolved[0] < a.end:
-            out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0])))
+        out["latest first page, s"] = max(out["latest first page, s"], round(firing[0].at - a.begin, 1))
+        for pages in (firing, resolved):
+            out["doubled"] += [(a.name, why_twice(trouble, by_alert[a.name], *pair)) for pair in itertools.pairwise(pages)]
+        if resolved[0].at < a.end:
+            out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0].at)))
     return out
 
 
@@ -424,7 +429,7 @@ def a_bad_minute_loses_nothing():
     show(opt.seconds, opt.seed, result)
     for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
         assert not result[what], f"seed {opt.seed}: {what}: {result[what]}"
-    unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, IN_DOUBT)]
+    unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, HALTED)]
     assert not unexplained, f"seed {opt.seed}: doubled without a partition: {unexplained}"
     for what in ("told though silenced", "resolved too early"):
         assert not [f for f in result[what] if f[-1] == ["nothing"]], f"seed {opt.seed}: {what} without trouble: {result[what]}"

@@ -82,6 +82,19 @@ def a_receiver_that_recovers_hears_each_group_once():
     c.expect_once(names)
 
 
+def a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager():
+    """The others cannot tell it from a page that never arrived."""
+    for kind in ("am", "tocsin"):
+        def kill_the_sender(n, _, body):
+            if n == 0:
+                next(node for node in c.nodes if json.loads(body)["externalURL"].endswith(f":{node.port}")).kill()
+            return 200
+        c = Cluster(kind, kind, kind, sink=Sink(answer=kill_the_sender))
+        c.sink.server.handle_error = lambda *_: None
+        c.fire(["page"])
+        wait_for(f"{kind}: it is told again", lambda: c.heard()["page"] == 2, 30, 0.1)
+
+
 def silences_and_notifications_cross_a_mixed_cluster():
     c = Cluster("am", "am", "tocsin")
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
@@ -139,6 +152,7 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
 
 main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
       a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
-      a_receiver_that_recovers_hears_each_group_once, silences_and_notifications_cross_a_mixed_cluster,
+      a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
+      silences_and_notifications_cross_a_mixed_cluster,
       debians_alertmanagers_and_we_agree_over_mutual_tls, a_new_certificate_is_used_without_a_restart,
       a_shared_key_encrypts_and_a_wrong_one_is_refused])
