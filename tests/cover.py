@@ -96,7 +96,8 @@ def has_counts(path):
 def kept(name):
     """What a test reached, unless that is older than what it ran."""
     path = os.path.join(BUILD, "reached", name + ".json")
-    ran = glob.glob(os.path.join(BUILD, "tocsin*" if name.startswith("e2e_") else "*/" + name))
+    patterns = ("tocsin", "tocsinctl") if name.startswith("e2e_") else ("*/" + name,)
+    ran = [found for pattern in patterns for found in glob.glob(os.path.join(BUILD, pattern))]
     if not ran or not os.path.exists(path) or os.path.getmtime(path) < max(map(os.path.getmtime, ran)):
         return None
     with open(path, encoding="utf-8") as f:
