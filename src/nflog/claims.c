@@ -15,6 +15,7 @@ struct claim {
     mono_ms touched;
     bool offered;
     mono_ms failed_at;  /* if offered */
+    uint32_t behind;    /* so many failures of others this node still lets go first */
     uint64_t holder;    /* claim_key() of a name: to whom it is lent, or was last */
     uint32_t serial;    /* of its question */
     bool lent;
@@ -103,6 +104,7 @@ void claims_failed(struct claims *c, mono_ms now, uint64_t key, struct str holde
     uint64_t who = claim_key(holder);
     k->offered = true;
     k->failed_at = now;
+    k->behind -= k->behind > 0;
     if (k->lent && (k->holder != who || is_later(k->serial, serial)))
         return;
     k->lent = false;
@@ -114,6 +116,17 @@ bool claims_offered(const struct claims *c, mono_ms now, uint64_t key, int64_t w
 {
     const struct claim *k = map64_get(&c->by_key, key);
     return k && k->offered && now.ms - k->failed_at.ms < within_ms;
+}
+
+void claims_step_back(struct claims *c, mono_ms now, uint64_t key, uint32_t others)
+{
+    touch(c, now, key)->behind = others;
+}
+
+mono_ms claims_stands_back_until(const struct claims *c, uint64_t key, int64_t gap_ms)
+{
+    const struct claim *k = map64_get(&c->by_key, key);
+    return k && k->behind ? mono_add(k->failed_at, k->behind * gap_ms) : (mono_ms){ 0 };
 }
 
 bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, int64_t for_ms)

@@ -14,6 +14,7 @@
  *   6  A turn is lent for as long as the receiver takes to answer. The lender waits so long, and no longer.
  *   7  An attempt that takes much longer than the receiver usually does counts as failed, though it may still succeed. A replica whose
  *      last one hung offers the turn to the others first.
+ *      Who has kept the others waiting in vain stands behind them: else its retries, one upon the other, would leave them no turn.
  *   8  Whoever is asked and knows that it was said meanwhile sends the log entry.
  *   9  A process that was stopped hears the others before it says anything; a lender asks who is at it before it lends.
  *  10  All this lives in memory, delays but never cancels, and is no entry of the log.
@@ -57,6 +58,11 @@ size_t claims_count(const struct claims *c);
 void claims_failed(struct claims *c, mono_ms now, uint64_t key, struct str holder, uint32_t serial);
 /* Has anybody failed in the last `within_ms`, and nobody said it since? */
 bool claims_offered(const struct claims *c, mono_ms now, uint64_t key, int64_t within_ms);
+
+/* That failure was this node's, and slow: each of so many others may try before it does again. */
+void claims_step_back(struct claims *c, mono_ms now, uint64_t key, uint32_t others);
+/* Until when it stands back: from the last failure, `gap_ms` for each that has not failed since. */
+mono_ms claims_stands_back_until(const struct claims *c, uint64_t key, int64_t gap_ms);
 
 /* The lender lends its turn, in answer to the question m. False: it is somebody else's at present, or the question is older than
  * the failure that followed it. */

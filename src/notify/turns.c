@@ -15,7 +15,8 @@
  * U4  An attempt is overdue when the receiver usually answers much sooner. Then the turn is free, and the replica offers the next ones
  *     to others before it tries again itself, until a receiver has answered it.
  * U5  An attempt before its own time is one more, and does not use up the one at that time: else a few bad seconds of the receiver would
- *     cost the turns of all replicas. If it is refused, or has hung for a whole peer timeout by then, that one is still made. */
+ *     cost the turns of all replicas. If it is refused, or has hung for a whole peer timeout by then, that one is still made.
+ * U6  Who failed slowly leaves a gap after each failure, the longer the fewer others have failed since: the turn goes round. */
 #include "base/mem.h"
 #include "notify/notifier_int.h"
 
@@ -24,6 +25,7 @@ enum {
     ASK_GAP_FIRST_MS = 100, /* between one question and the next, doubled each time */
     ASK_GAP_MAX_MS = 1600,
     RETRY_LEAD_MS = 250, /* so long before a retry it is asked whether anybody is at it */
+    SLOW_FAILURE_MS = 250, /* a quicker one leaves a gap by the shortest back-off */
     AWAKE_MS = 1500, /* after a pause, what was answered meanwhile has been read by then */
     PATIENCE_FACTOR = 4, /* an answer that takes so many times longer than the slowest of late is overdue */
 };
@@ -238,6 +240,7 @@ mono_ms notify_turn_due(struct stage_call *c, struct run *r)
             at = mono_min(at, earliest(r));
         at = later(at, r->busy_until);
     }
+    at = later(at, claims_stands_back_until(nt->claims, r->claim, answer_ms(nt) / 3)); /* U6 */
     if (mono_before(own, at) && mono_before(c->now, at))
         counter_add(&nt->stats.claims_waited, 1);
     return at;
@@ -314,6 +317,15 @@ static void offer(struct stage_call *c, const struct run *r)
     claims_failed(nt->claims, c->now, r->claim, nt->members.v[nt->members.self].name, r->last_serial);
     if (to_all || !is_lender(nt))
         say(nt, CLAIM_FAIL, r->claim, r->last_serial, 0, WIRE_TIME_ZERO, to_all ? STR_EMPTY : lender_name(nt), c->out);
+}
+
+/* The run's attempt has come to nothing. */
+static void give_way(struct stage_call *c, const struct run *r)
+{
+    size_t others = c->nt->members.n - 1;
+    offer(c, r);
+    if (!c->nt->alone && c->now.ms - r->attempt_at.ms >= SLOW_FAILURE_MS)
+        claims_step_back(c->nt->claims, c->now, r->claim, others < TURNS_MAX ? (uint32_t)others : TURNS_MAX);
 }
 
 mono_ms notify_turn_ask(struct stage_call *c, struct run *r)
@@ -414,7 +426,7 @@ void notify_turn_end(struct stage_call *c, struct run *r, const struct notify_re
     timer_disarm(&c->nt->overdue_timers, &r->timer);
     learn(c, r, res);
     if (res->verdict != SEND_DONE && !r->overdue && !r->called_off) /* else it has been said */
-        offer(c, r);
+        give_way(c, r);
 }
 
 void notify_turn_spared(struct stage_call *c, struct run *r)

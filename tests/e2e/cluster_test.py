@@ -82,6 +82,22 @@ def a_receiver_that_recovers_hears_each_group_once():
     c.expect_once(names)
 
 
+def two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
+    """Each retry is due when the attempt before it has failed."""
+    def only_the_last_gets_through(_, __, body):
+        if json.loads(body)["externalURL"].endswith(f":{last.port}"):
+            through.set()
+            return 200
+        time.sleep(4)
+        return 504
+    through = threading.Event()
+    c = Cluster("tocsin", "tocsin", "tocsin", sink=Sink(answer=only_the_last_gets_through), peer_timeout=15)
+    c.sink.server.handle_error = lambda *_: None
+    last = max(c.nodes, key=lambda n: n.status()["name"])
+    c.fire(["page"])
+    assert through.wait(45), "by Alertmanager's timetable it is told after 31 s"
+
+
 def a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager():
     """The others cannot tell it from a page that never arrived."""
     for kind in ("am", "tocsin"):
@@ -153,6 +169,6 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
 main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
       a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
       a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
-      silences_and_notifications_cross_a_mixed_cluster,
+      two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn, silences_and_notifications_cross_a_mixed_cluster,
       debians_alertmanagers_and_we_agree_over_mutual_tls, a_new_certificate_is_used_without_a_restart,
       a_shared_key_encrypts_and_a_wrong_one_is_refused])
