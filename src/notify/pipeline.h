@@ -164,6 +164,7 @@ struct notify_question {
     const uint64_t *entry_firing, *entry_resolved; /* sorted ascending */
     size_t entry_firing_count, entry_resolved_count;
     struct wire_time entry_timestamp;
+    bool entry_is_later; /* than the flush: its writer may know of alerts that came since */
     bool send_resolved;
     struct wire_time now; /* the tick */
     int64_t repeat_interval_ms;

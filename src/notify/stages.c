@@ -233,6 +233,20 @@ static bool fires_by_older_word(const struct stage_call *c, const struct told_en
            alert_source_of_url(s->value->family->generator_url);
 }
 
+/* Since the flush, while the run waited for its turn. The other way round it stays as it was seen, or it would never be told. */
+static bool fires_again(const struct stage_call *c, const struct run *r, size_t i)
+{
+    return !r->attempts && state_seen(r, i) == ALERT_RESOLVED && alert_slot_state(r->flush->alerts[i].slot, c->wall) == ALERT_FIRING;
+}
+
+static bool any_fires_again(const struct stage_call *c, const struct run *r)
+{
+    for (size_t i = 0; r->hashes->resolved_count && i < r->flush->alerts_count; i++)
+        if (fires_again(c, r, i))
+            return true;
+    return false;
+}
+
 /* The alerts that are left are looked at again, for this integration. `anew`: also whether they fire. */
 static void look_again(struct stage_call *c, struct run *r, const struct told_ends *told, bool anew)
 {
@@ -243,7 +257,7 @@ static void look_again(struct stage_call *c, struct run *r, const struct told_en
     lists_init(l, &f->arena, f->left);
     for (size_t i = 0; i < f->alerts_count; i++) {
         const struct notify_alert *a = &f->alerts[i];
-        enum alert_state state = anew ? alert_slot_state(a->slot, c->wall) : state_seen(r, i);
+        enum alert_state state = anew || fires_again(c, r, i) ? alert_slot_state(a->slot, c->wall) : state_seen(r, i);
         if (state == ALERT_FIRING && fires_by_older_word(c, told, a->slot))
             state = ALERT_HELD;
         states[i] = (uint8_t)state;
@@ -276,6 +290,7 @@ static enum notify_reason compare(struct stage_call *c, const struct run *r, boo
         .entry_resolved = sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count),
         .entry_resolved_count = entry->resolved_count,
         .entry_timestamp = entry->timestamp,
+        .entry_is_later = wire_time_cmp(entry->timestamp, f->taken) > 0,
         .send_resolved = r->integration->send_resolved,
         .now = f->tick,
         .repeat_interval_ms = f->repeat_interval_ms,
@@ -322,7 +337,7 @@ static enum notify_reason decide(struct stage_call *c, struct run *r, struct nfl
     const struct told_ends told = { entry->timestamp, sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count),
                                     entry->resolved_count };
     mind_what_ended(c, r, &told);
-    if (overtaken || r->look || f->left < r->left)
+    if (overtaken || r->look || f->left < r->left || any_fires_again(c, r))
         look_again(c, r, &told, overtaken || r->look);
     r->look = false;
     return f->left ? compare(c, r, has_entry, entry) : NOTIFY_REASON_NONE;

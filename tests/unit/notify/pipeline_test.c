@@ -1271,6 +1271,92 @@ static int64_t until_deadline(const struct world *w)
     return notifier_deadline(w->nt).ms - w->now.ms;
 }
 
+/* Its back-off counts from the attempt's beginning, and is over by then. */
+static void who_fails_slowly_lets_each_of_the_others_try_first(void **state)
+{
+    (void)state;
+    static const char *const then[] = { "@1000 attempt 2", "@700 attempt 2", "@400 attempt 2" };
+    for (uint32_t others_fail = 0; others_fail < ARRAY_LEN(then); others_fail++) {
+        struct world w;
+        begin_as(&w, 0);
+        advance(&w, 3000);
+        answer(&w, 0, SEND_RETRY, "504");
+        mark(&w);
+        for (uint32_t i = 0; i < others_fail; i++) {
+            advance(&w, 200);
+            hear(&w, from(i ? "c" : "b", CLAIM_FAIL, 1));
+        }
+        advance(&w, 1000);
+        EXPECT(&w, then[others_fail]);
+        end(&w);
+    }
+}
+
+static void who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, true);
+    w.timeout_ms = 10000;
+    struct alert_slot *s = put(&w, "A", HOUR_MS);
+    flush(&w, s);
+    advance(&w, 10000);
+    answer_because(&w, 0, SEND_RETRY, SEND_REASON_DEADLINE, "context deadline exceeded");
+    assert_int_equal(outcome(&w), 0);
+    flush(&w, s);
+    hear(&w, from("b", CLAIM_DUE, 1));
+    assert_int_equal(w.last_claim.kind, CLAIM_YES);
+    assert_int_equal(w.attempts_count, 1);
+    end(&w);
+}
+
+static void end_of_what_fires_again_when_the_turn_comes_is_not_told(void **state)
+{
+    (void)state;
+    for (int again = 0; again < 2; again++) {
+        struct world w;
+        begin(&w, 1);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        assert_int_equal(outcome(&w), 1);
+        peers(&w, 3, 1, true);
+        flush(&w, put(&w, "A", -1));
+        advance(&w, 2000);
+        if (again)
+            put(&w, "A", HOUR_MS);
+        advance(&w, 15000);
+        assert_int_equal(w.attempts_count, again ? 1 : 2);
+        end(&w);
+    }
+}
+
+/* The peer flushed later, as it does after a reload, and knows of another alert. */
+static void group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told(void **state)
+{
+    (void)state;
+    for (int end_told = 0; end_told < 2; end_told++) {
+        struct world w;
+        struct buf record = { 0 };
+        begin(&w, 1);
+        flush(&w, put(&w, "A", HOUR_MS));
+        answer(&w, 0, SEND_DONE, "");
+        assert_int_equal(outcome(&w), 1);
+        peers(&w, 3, 1, true);
+        struct alert_slot *a = put(&w, "A", -1);
+        flush(&w, a);
+        advance(&w, 2000);
+        const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
+                                          .firing = &put(&w, "B", HOUR_MS)->value->nflog_hash, .firing_count = 1,
+                                          .resolved = &a->value->nflog_hash, .resolved_count = (size_t)end_told };
+        nflog_log(w.log, wall(&w), &told, HOUR_MS, &record);
+        advance(&w, 15000);
+        assert_int_equal(w.attempts_count, end_told ? 1 : 2);
+        buf_deinit(&record);
+        end(&w);
+    }
+}
+
 static void a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time(void **state)
 {
     (void)state;
@@ -1299,9 +1385,9 @@ static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_wai
         hear(&w, from(speaks ? "a" : "c", CLAIM_YES, 77));
         mark(&w);
         answer(&w, 0, SEND_RETRY, "down");
-        advance(&w, 1500);
-        EXPECT(&w, speaks ? "@0 fail 1; retry; due 2; @100 due 2; @300 due 2; @700 due 2; @1400 due 2; @1500 attempt 2"
-                          : "@0 fail 1; retry; due 2; attempt 2");
+        advance(&w, 2500);
+        EXPECT(&w, speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; @2400 due 2; @2500 attempt 2"
+                          : "@0 fail 1; retry; @1000 due 2; attempt 2");
         end(&w);
     }
 }
@@ -2337,6 +2423,7 @@ static void a_lender_that_was_silent_is_waited_for_again_when_the_members_change
         advance(&w, 1000);
         notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, members, 1 }, true);
         answer(&w, 0, SEND_RETRY, "down");
+        advance(&w, 1000); /* it stands back */
         assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
         end(&w);
     }
@@ -2866,6 +2953,10 @@ int main(void)
         cmocka_unit_test(borrowed_turn_that_hangs_makes_way_for_the_own),
         cmocka_unit_test(held_alert_whose_end_a_peer_has_told_is_over),
         cmocka_unit_test(alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_news),
+        cmocka_unit_test(who_fails_slowly_lets_each_of_the_others_try_first),
+        cmocka_unit_test(who_was_cut_off_by_the_end_of_its_flush_lends_its_turn_before_the_next),
+        cmocka_unit_test(end_of_what_fires_again_when_the_turn_comes_is_not_told),
+        cmocka_unit_test(group_is_not_told_as_resolved_by_a_flush_that_is_older_than_what_a_peer_has_told),
         cmocka_unit_test(a_question_is_repeated_ever_more_seldom_and_once_just_before_the_own_time),
         cmocka_unit_test(before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_waited_for),
         cmocka_unit_test(an_answer_counts_for_its_own_question_and_busy_for_as_long_as_it_says),
