@@ -238,6 +238,7 @@ static void mind_pauses(struct alert_thread *t)
     if (pauses == t->pauses)
         return;
     t->pauses = pauses;
+    node_cards_paused(t->cards, loop_now(t->loop));
     feed(t, &(struct dispatch_event){ .kind = DISPATCH_PAUSED });
 }
 

@@ -11,17 +11,21 @@
 #define CARD_VERSION 1
 #define TEXT_MAX     512
 #define SAME_MS      2000              /* two readings of a clock that did not jump differ by less */
+#define BACKLOG_MS   5000              /* cards that have lain about are read within so long */
 #define CLOCK_AGE_MS (4 * NODE_CARD_MS) /* who is silent for longer has no say */
 
 struct card {
     struct buf texts;
     struct api_node n; /* its texts in `texts` */
     mono_ms heard;
+    bool has_clock;
     wall_ms clock;     /* its wall time when our monotonic clock was 0 */
-    wall_ms clock_new; /* by the last card, which may have lain about while this process was stopped */
+    wall_ms clock_new; /* by the last cards, which may have lain about */
+    mono_ms new_since;
 };
 struct node_cards {
     int64_t missing_ms;
+    mono_ms backlog_until;
     struct card **v;
     size_t n;
 };
@@ -126,12 +130,24 @@ static bool is_same(wall_ms a, wall_ms b)
     return a - b < SAME_MS && b - a < SAME_MS;
 }
 
-/* A clock has jumped only when a second card says so, or ours agrees. */
-static void read_clock(struct card *card, wall_ms at_zero, wall_ms own, bool is_first)
+/* A card that has lain about reads like one from a clock that is behind. So a clock has jumped only when a card that comes a while later
+ * says so, too, or ours agrees. */
+static void read_clock(const struct node_cards *c, struct card *card, wall_ms at_zero, wall_ms own)
 {
-    if (is_first || is_same(at_zero, card->clock_new) || is_same(at_zero, own))
-        card->clock = at_zero;
+    const mono_ms now = card->heard;
+    if (!is_same(at_zero, card->clock_new))
+        card->new_since = now;
     card->clock_new = at_zero;
+    bool believed = card->has_clock ? now.ms - card->new_since.ms >= BACKLOG_MS : !mono_before(now, c->backlog_until);
+    if (believed || is_same(at_zero, own)) {
+        card->clock = at_zero;
+        card->has_clock = true;
+    }
+}
+
+void node_cards_paused(struct node_cards *c, mono_ms now)
+{
+    c->backlog_until = mono_add(now, BACKLOG_MS);
 }
 
 void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str text)
@@ -149,8 +165,7 @@ void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str
     }
     if (i == c->n && c->n == NODE_CARDS_MAX)
         drop(c, oldest(c));
-    bool is_first = i >= c->n;
-    if (is_first) {
+    if (i >= c->n) {
         i = c->n;
         c->v = mem_realloc_array(c->v, ++c->n, sizeof *c->v);
         c->v[i] = MEM_NEW(struct card);
@@ -158,7 +173,7 @@ void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str
     n.clock_ms = clock - wall;
     keep(c->v[i], n);
     c->v[i]->heard = now;
-    read_clock(c->v[i], clock - now.ms, wall - now.ms, is_first);
+    read_clock(c, c->v[i], clock - now.ms, wall - now.ms);
 }
 
 static int by_value(const void *a, const void *b)
@@ -173,7 +188,7 @@ bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int
     size_t n = 0, same = 0;
     v[n++] = wall - now.ms;
     for (size_t i = 0; i < c->n; i++)
-        if (now.ms - c->v[i]->heard.ms < CLOCK_AGE_MS)
+        if (c->v[i]->has_clock && now.ms - c->v[i]->heard.ms < CLOCK_AGE_MS)
             v[n++] = c->v[i]->clock;
     qsort(v, n, sizeof *v, by_value);
     *at_zero = v[n / 2]; /* of a majority, if there is one */

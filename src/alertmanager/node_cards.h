@@ -22,6 +22,7 @@ struct node_cards;
 struct node_cards *node_cards_new(int64_t missing_ms); /* who is missing for longer is forgotten */
 void node_cards_free(struct node_cards *c);
 void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str card); /* what cannot be read is ignored */
+void node_cards_paused(struct node_cards *c, mono_ms now); /* this process was stopped: the next cards may be old */
 /* Self, the members, and who is missing, by name; texts in the arena. */
 void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now, const struct api_cluster *members, const struct api_node *self,
                      struct api_ask *q);

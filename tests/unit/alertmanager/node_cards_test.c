@@ -96,10 +96,13 @@ static void time_is_what_most_clocks_say(void **state)
     hear(&w, STR("c"), STR("3:3"), 650100, false);
     assert_true(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
     assert_in_range(at_zero + w.now.ms, 650000, 650100);
-    w.now.ms += 30000; /* a card that lay about while this process was stopped is no jump; two that agree are */
+    w.now.ms += 30000; /* cards that lay about together are no jump; one that comes later and agrees with them is */
     hear(&w, STR("b"), STR("2:2"), 660000, false);
+    w.now.ms += 4999;
+    hear(&w, STR("b"), STR("2:2"), 665000, false);
     assert_true(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
-    hear(&w, STR("b"), STR("2:2"), 660000, false);
+    w.now.ms += 1;
+    hear(&w, STR("b"), STR("2:2"), 665000, false);
     assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
     w.now.ms += 61000; /* who is silent has no say */
     assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
@@ -145,6 +148,22 @@ static void cards_are_bounded_and_the_longest_silent_goes(void **state)
     end(&w);
 }
 
+static void first_cards_that_are_read_after_a_pause_tell_no_other_time(void **state)
+{
+    struct world w;
+    wall_ms at_zero;
+    (void)state;
+    begin(&w);
+    node_cards_paused(w.cards, w.now);
+    w.now.ms += 4999;
+    for (int late = 0; late < 2; late++, w.now.ms++) {
+        hear(&w, STR("b"), STR("2:2"), 10000, false);
+        hear(&w, STR("c"), STR("3:3"), 10000, false);
+        assert_int_equal(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero), late);
+    }
+    end(&w);
+}
+
 static void an_impossible_clock_has_no_say(void **state)
 {
     static const wall_ms clocks[] = { -1, INT64_MIN, INT64_MAX };
@@ -166,6 +185,7 @@ int main(void)
         cmocka_unit_test(each_member_is_listed_with_what_it_told),
         cmocka_unit_test(who_falls_silent_is_missed_unless_it_said_good_bye),
         cmocka_unit_test(time_is_what_most_clocks_say),
+        cmocka_unit_test(first_cards_that_are_read_after_a_pause_tell_no_other_time),
         cmocka_unit_test(an_impossible_clock_has_no_say),
         cmocka_unit_test(who_comes_back_under_another_name_is_not_missed_under_the_old_one),
         cmocka_unit_test(alone_it_lists_itself),
