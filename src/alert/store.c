@@ -461,12 +461,39 @@ struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time 
 
 /* ---- From senders and peers ---- */
 
+static bool in_backlog(const struct alert_store *st, struct wire_time now)
+{
+    return llabs(wire_time_to_ms(now) - st->doubted_at) < BACKLOG_MS;
+}
+
+/* Is the instant after `since`, and no time of receipt from the backlog? */
+static bool before_waking(const struct alert_store *st, struct wire_time since, struct wire_time t)
+{
+    return wire_time_cmp(t, since) > 0 && wire_time_to_ms(t) < st->doubted_at - BACKLOG_MS / 10;
+}
+
 /* An end that waited for a stopped process may be none: "fires until then" reads the same once it is then. It was said by that time,
  * so whatever a peer heard later counts more. */
 static bool is_old_end(const struct alert_store *st, struct wire_time now, const struct alert_spec *spec)
 {
-    return spec_resolved(spec, now) && llabs(wire_time_to_ms(now) - st->doubted_at) < BACKLOG_MS &&
-           wire_time_to_ms(spec->ends_at) < st->doubted_at;
+    return spec_resolved(spec, now) && in_backlog(st, now) && wire_time_to_ms(spec->ends_at) < st->doubted_at;
+}
+
+/* The backlog is read in any order. The latest start is kept, to know an end that comes after it for that of an earlier time. */
+static void keep_later_start(const struct alert_store *st, struct alert_spec *merged, const struct alert_spec *said)
+{
+    if (!before_waking(st, merged->starts_at, said->starts_at) || wire_time_cmp(said->starts_at, merged->ends_at) > 0)
+        return;
+    merged->starts_at = said->starts_at;
+    merged->starts_offset_s = said->starts_offset_s;
+}
+
+/* A Prometheus has a queue for each replica, and one may lag: the end is of a time before the alert fired anew. Among peers that
+ * replica would end it for all. */
+static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now, const struct alert_spec *spec, uint64_t source)
+{
+    return wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 && spec_resolved(spec, now) && !slot_resolved(s, now) && source &&
+           source == alert_source_of_url(s->value->family->generator_url);
 }
 
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
@@ -478,7 +505,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
     struct alert_spec dated;
     if (UNLIKELY(is_old_end(st, now, spec))) {
         *slot = s;
-        if (s && s->listed && wire_time_cmp(s->updated_at, spec->ends_at) > 0 && wire_time_to_ms(s->updated_at) < st->doubted_at - BACKLOG_MS / 10)
+        if (s && s->listed && (before_waking(st, spec->ends_at, s->updated_at) || before_waking(st, spec->ends_at, s->value->starts_at)))
             return ALERT_OLDER;
         dated = *spec;
         dated.updated_at = spec->ends_at;
@@ -498,6 +525,8 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
         }
     }
     *slot = s;
+    if (UNLIKELY(ends_earlier_time(s, now, spec, spec->source)))
+        return ALERT_OLDER;
     hear(st, now, spec, s);
     wall_ms until = spec_resolved(spec, now) ? voices_until(s->voices, wire_time_to_ms(now), VOICES_ALL) : 0;
     if (until && alert_slot_state(s, now) != ALERT_RESOLVED)
@@ -506,6 +535,10 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
     if (wire_time_cmp(fresh.updated_at, stored.updated_at) <= 0) /* a peer's clock is ahead: what we say last is newest */
         fresh.updated_at = wire_time_add_ns(stored.updated_at, 1);
     struct alert_spec merged = alert_spec_merge(&stored, &fresh, now);
+    if (UNLIKELY(in_backlog(st, now))) {
+        keep_later_start(st, &merged, &stored);
+        keep_later_start(st, &merged, &fresh);
+    }
     return put_known(st, now, &merged, s);
 }
 
@@ -538,7 +571,8 @@ enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now
     if (!s || !s->listed)
         return was_cut(st, now, fp, spec->updated_at) ? ALERT_OLDER : put_new(st, now, spec, fp, s, slot);
     *slot = s;
-    if (!is_newer(s, spec->ends_at, spec->updated_at) || contradicts(st, s, now, spec->ends_at))
+    if (!is_newer(s, spec->ends_at, spec->updated_at) || ends_earlier_time(s, now, spec, alert_source_of_url(spec->generator_url)) ||
+        contradicts(st, s, now, spec->ends_at))
         return ALERT_OLDER;
     return put_known(st, now, spec, s);
 }

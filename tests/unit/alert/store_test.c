@@ -519,6 +519,55 @@ static void an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pau
     }
 }
 
+/* It was stopped from 1 s to 100 s. A re-send, the end at 30 s and a new start at 70 s have waited, each in a socket of its own. */
+static void an_end_and_a_new_start_may_be_read_in_any_order_after_a_pause(void **state)
+{
+    (void)state;
+    static const char *const orders[] = { "012", "021", "102", "120", "201", "210" };
+    struct alert_spec waited[] = { said(260000, 100000), said(30000, 100000), said(310000, 100000) };
+    waited[2].starts_at = at_ms(70000);
+    for (size_t i = 0; i < ARRAY_LEN(orders); i++) {
+        struct alert_store *st = new_store(0);
+        struct alert_slot *s;
+        merge(st, 0, said(240000, 0));
+        alert_store_doubt_voices(st, at_ms(100000));
+        for (const char *next = orders[i]; *next; next++)
+            alert_store_put(st, at_ms(100000), &waited[*next - '0'], &s);
+        assert_int_equal(wire_time_to_ms(s->ends_at), wire_time_to_ms(at_ms(310000)));
+        assert_int_equal(wire_time_to_ms(s->value->starts_at), wire_time_to_ms(at_ms(70000)));
+        const struct alert_spec end = said(90000, 100000);
+        alert_store_put(st, at_ms(100000), &end, &s);
+        assert_int_equal(alert_slot_state(s, at_ms(100000)), ALERT_RESOLVED);
+        alert_store_free(st);
+    }
+}
+
+/* It fires since 70 s. */
+static void an_end_of_the_same_prometheus_from_before_the_start_is_older(void **state)
+{
+    (void)state;
+    static const char one[] = "http://a/graph?g0.expr=up", other[] = "http://b/graph?g0.expr=up";
+    static const struct {
+        const char *fired_by, *ended_by;
+        int64_t ends_ms;
+        enum alert_state state;
+    } rows[] = { { one, one, 69999, ALERT_FIRING }, { one, one, 70000, ALERT_RESOLVED }, { one, other, 30000, ALERT_RESOLVED },
+                 { "u", "u", 30000, ALERT_RESOLVED } };
+    for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
+        struct alert_store *st = new_store(0);
+        struct alert_slot *s;
+        struct alert_spec fires = said(310000, 70000), end = said(rows[i / 2].ends_ms, 80000);
+        fires.starts_at = at_ms(70000);
+        fires.generator_url = str_c(rows[i / 2].fired_by);
+        end.generator_url = str_c(rows[i / 2].ended_by);
+        end.source = alert_source_of_url(end.generator_url);
+        alert_store_merge(st, at_ms(70000), &fires, &s);
+        (i % 2 ? alert_store_merge : alert_store_put)(st, at_ms(80000), &end, &s);
+        assert_int_equal(alert_slot_state(s, at_ms(80000)), rows[i / 2].state);
+        alert_store_free(st);
+    }
+}
+
 static void what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed(void **state)
 {
     (void)state;
@@ -703,6 +752,8 @@ int main(void)
         cmocka_unit_test(an_end_that_was_moved_forward_keeps_older_records_out_until_the_latest_that_it_had),
         cmocka_unit_test(a_gap_holds_what_ended_in_it_and_a_long_one_what_has_less_left_than_it_took),
         cmocka_unit_test(an_end_is_from_the_backlog_for_two_seconds_if_it_lies_before_the_pause_ended),
+        cmocka_unit_test(an_end_and_a_new_start_may_be_read_in_any_order_after_a_pause),
+        cmocka_unit_test(an_end_of_the_same_prometheus_from_before_the_start_is_older),
         cmocka_unit_test(what_was_told_holds_until_the_alert_is_heard_of_or_two_collections_have_passed),
         cmocka_unit_test(numbers_of_slots_are_dense_and_only_listed_ones_are_found_by_them),
         cmocka_unit_test(a_place_under_the_limit_is_free_when_an_end_is_moved_or_its_alert_collected),
