@@ -18,7 +18,7 @@ SEND_EVERY, ALERT_TTL, GROUP_INTERVAL = 3, 30, 5
 TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both others' turns. An alert that ends sooner may go untold
 SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
 TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
-OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns")
+OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns", "proxy")
 PARTITIONS = ("cut", "delay", "loss")  # in which replicas do not hear each other in time
 HALTS, HALTED = ("kill", "damage", "pause"), "halted in a delivery"  # the receiver has the page, and its sender cannot tell the others
 OF_OTHERS = ("receiver", "target", "bucket")
@@ -291,6 +291,11 @@ class Trouble:
         yield
         node.skew(0)
 
+    def proxy(self, node, _):
+        self.world.sink.out_of_reach.add(node.index)
+        yield
+        self.world.sink.out_of_reach.remove(node.index)
+
     def receiver(self, *_):
         self.world.sink.is_broken = True
         yield
@@ -318,7 +323,7 @@ class Receiver(Sink):
     """Keeps what it has accepted."""
 
     def __init__(self, host):
-        self.told, self.is_broken = [], False
+        self.told, self.is_broken, self.out_of_reach = [], False, set()
         super().__init__(answer=self.take, host=host)
         self.server.RequestHandlerClass.protocol_version = "HTTP/1.0"  # a connection that is kept needs no DNS
         self.server.handle_error = lambda *_: None
@@ -327,7 +332,11 @@ class Receiver(Sink):
         if self.is_broken:
             return 500
         message = json.loads(body)
-        self.told.append(Page(time.time(), message["groupLabels"]["alertname"], message["status"], int(message["externalURL"][-1])))
+        sender = int(message["externalURL"][-1])
+        if sender in self.out_of_reach:
+            time.sleep(2)
+            return 504
+        self.told.append(Page(time.time(), message["groupLabels"]["alertname"], message["status"], sender))
         return 200
 
 
