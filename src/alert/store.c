@@ -400,6 +400,13 @@ static bool spec_resolved(const struct alert_spec *spec, struct wire_time now)
     return wire_time_cmp(spec->ends_at, now) <= 0;
 }
 
+static void add_voice_news(struct alert_store *st, struct alert_voice voice)
+{
+    struct alert_voice_news *news = &st->voice_news;
+    MEM_RESERVE(news->v, news->capacity, news->n + 1);
+    news->v[news->n++] = voice;
+}
+
 /* What the source of a listed slot's alert says is noted, for peers too. Nobody in particular speaks for all. */
 static void hear(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
 {
@@ -412,11 +419,8 @@ static void hear(struct alert_store *st, struct wire_time now, const struct aler
         return;
     }
     const struct voice_said said = { spec->source, resolved ? now_ms : wire_time_to_ms(spec->ends_at) + 1, true };
-    struct alert_voice_news *news = &st->voice_news;
-    if (!voices_hear(&s->voices, now_ms, &said))
-        return;
-    MEM_RESERVE(news->v, news->capacity, news->n + 1);
-    news->v[news->n++] = (struct alert_voice){ s->fp, said.source, said.ends_at };
+    if (voices_hear(&s->voices, now_ms, &said))
+        add_voice_news(st, (struct alert_voice){ s->fp, said.source, said.ends_at });
 }
 
 /* The source says that the alert has ended, and another that it fires: it goes on as long as that one says. */
@@ -431,6 +435,16 @@ static enum alert_change outvoiced(struct alert_store *st, struct wire_time now,
 struct alert_voice_news *alert_store_voice_news(struct alert_store *st)
 {
     return &st->voice_news;
+}
+
+bool alert_store_repeat_ends(struct alert_store *st, struct wire_time now, uint64_t source, uint32_t *cursor, size_t max)
+{
+    const struct alert_slot *s;
+    wall_ms now_ms = wire_time_to_ms(now);
+    while (st->voice_news.n < max && (s = alert_store_next(st, cursor)) != NULL)
+        if (voices_overrule(s->voices, now_ms, source))
+            add_voice_news(st, (struct alert_voice){ s->fp, source, now_ms });
+    return st->voice_news.n >= max;
 }
 
 void alert_store_doubt_voices(struct alert_store *st, struct wire_time now)

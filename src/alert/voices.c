@@ -70,6 +70,14 @@ void voices_end_all(struct alert_voices *vs, wall_ms now)
             vs->v[i].ends_at = now;
 }
 
+bool voices_overrule(const struct alert_voices *vs, wall_ms now, uint64_t source)
+{
+    for (size_t i = 0; vs && i < vs->n; i++)
+        if (vs->v[i].source == source)
+            return vs->v[i].here && vs->v[i].ends_at <= now && voices_until(vs, now, VOICES_ALL);
+    return false;
+}
+
 bool voices_silence(struct alert_voices *vs, wall_ms now, uint64_t source)
 {
     size_t kept = 0;

@@ -1,5 +1,5 @@
-/* What the alert thread does now and then. A round tells the other replicas how this one is (node_cards.h), and the first tocsin of the
- * member list prolongs and ends acknowledgements (keeper/acks.h). */
+/* What the alert thread does now and then. A round tells the other replicas how this one is (node_cards.h) and which alerts its rules
+ * have ended in vain; the first tocsin of the member list prolongs and ends acknowledgements (keeper/acks.h). */
 #include "alertmanager/alert_thread_int.h"
 
 #include "alertmanager/mesh_thread.h"
@@ -158,10 +158,20 @@ static void round_tick(void *arg)
     }
 }
 
+static void regular_tick(void *arg)
+{
+    struct alert_thread *t = arg;
+    round_tick(t);
+    if (!t->mesh)
+        return;
+    keeper_repeat_ends(t->keeper, alert_thread_now(t), alert_source_of_node(mesh_thread_name(t->mesh)));
+    alert_thread_perform(t);
+}
+
 void alert_rounds_begin(struct alert_thread *t)
 {
-    t->round_timer = (struct loop_timer){ .fire = round_tick, .arg = t };
-    t->soon_timer = t->round_timer;
+    t->round_timer = (struct loop_timer){ .fire = regular_tick, .arg = t };
+    t->soon_timer = (struct loop_timer){ .fire = round_tick, .arg = t };
     loop_timer_every(t->loop, &t->round_timer, NODE_CARD_MS);
     if (t->mesh && t->process->options->cluster_peers.n) { /* a jump before they are heard is one, too */
         t->clock_holds = mono_add(clock_mono(), CLOCK_FIRST_MS);

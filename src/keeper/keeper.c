@@ -250,6 +250,15 @@ void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t sou
     end_alerts(k, now, ended, &n);
 }
 
+void keeper_repeat_ends(struct keeper *k, struct keeper_now now, uint64_t source)
+{
+    uint32_t cursor = 0;
+    for (bool more = true; more;) {
+        more = alert_store_repeat_ends(k->alerts, now.wall, source, &cursor, DISPATCH_ALERTS_MAX);
+        note_alerts(k, now.wall, NULL, 0, true);
+    }
+}
+
 void keeper_ask(struct keeper *k, struct keeper_now now, struct keeper_ask *ask)
 {
     ask->since = now.mono;

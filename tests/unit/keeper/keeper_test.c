@@ -182,6 +182,27 @@ static void peers_hear_once_that_a_voice_begins(void **state)
     end(&w);
 }
 
+static void an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w);
+    say(&w, VOICED, HOUR_MS);
+    peer_says(&w, VOICED, HOUR_MS);
+    for (int ended = 0; ended < 3; ended++) { /* nobody, this node's source, both */
+        end_turn(&w);
+        w.broadcasts = 0;
+        keeper_repeat_ends(w.k, now(&w), THEIRS);
+        keeper_repeat_ends(w.k, now(&w), OURS);
+        end_turn(&w);
+        assert_int_equal(w.broadcasts, ended == 1 ? 2 : 0);
+        if (ended == 1)
+            expect_news(&w, 0, 1);
+        (ended ? peer_says : say)(&w, VOICED, 0);
+    }
+    end(&w);
+}
+
 static void alerts_end_with_their_last_voice_or_its_node_and_peers_are_told(void **state)
 {
     (void)state;
@@ -429,6 +450,7 @@ int main(void)
         cmocka_unit_test(any_number_of_alerts_is_taken_in_slices),
         cmocka_unit_test(news_for_the_peers_are_cut_after_256_kib),
         cmocka_unit_test(peers_hear_once_that_a_voice_begins),
+        cmocka_unit_test(an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing),
         cmocka_unit_test(alerts_end_with_their_last_voice_or_its_node_and_peers_are_told),
         cmocka_unit_test(an_end_is_newer_than_what_a_clock_that_is_ahead_wrote),
         cmocka_unit_test(what_the_dispatcher_did_is_noted_once),
