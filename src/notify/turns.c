@@ -8,7 +8,7 @@
  *         --ask--> yes: tries at once      busy: asks again then, or when a failure is heard      silence: tries at its own time
  *
  * U1  Silence never holds a run back beyond its own time, but once for ANSWER, if the lender has spoken or gone missing since it was
- *     silent last.
+ *     silent last. A question that is asked late leaves the others RETRY_LEAD to say "busy".
  * U2  A run that asks has something to say: it has been decided since the last log entry came.
  * U3  Who is trying and not overdue says "busy", and so does, to those behind it, who is about to try since the lender is silent. Only
  *     the lender says "yes", and to one at a time.
@@ -273,8 +273,8 @@ static mono_ms silence_over(const struct run *r)
     ASSERT(r->serial && nt->lender < nt->members.n);
     bool may_be_gone = is_lender(nt) || nt->members.v[nt->lender].absent; /* nobody has to answer then */
     int64_t wait_ms = may_be_gone ? answer_ms(nt) / 3 : answer_ms(nt);
-    if (nt->lender_silent && !is_lender(nt))
-        wait_ms = 0;
+    if (nt->lender_silent && !is_lender(nt)) /* a third may be at it, woken by the same recovery of the receiver */
+        wait_ms = nt->members.n > 2 ? clamp(wait_ms, 0, RETRY_LEAD_MS) : 0;
     return later(own_time(r), mono_add(r->asked_at, wait_ms));
 }
 

@@ -19,7 +19,7 @@ TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both oth
 SOON = 12  # from a silence until it must be known everywhere, and from the end of the trouble until all is quiet
 TARGETS, TARGET_DOWN = 4, TOLD_WITHIN + 10  # they fail in turn; two scrapes and two evaluations come before the alert
 OF_REPLICAS = ("kill", "damage", "stop", "pause", "cut", "loss", "delay", "disk", "clock", "dns", "proxy")
-PARTITIONS = ("cut", "delay", "loss")  # in which replicas do not hear each other in time
+PARTITIONS = ("cut", "delay", "loss", "dns")  # replicas do not hear each other in time; or one's attempt hangs, and is taken over
 HALTS, HALTED = ("kill", "damage", "pause"), "halted in a delivery"  # the receiver has the page, and its sender cannot tell the others
 OF_OTHERS = ("receiver", "target", "bucket")
 
@@ -343,7 +343,7 @@ class Receiver(Sink):
 def why_twice(trouble, pages, first, second):
     """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; else all that
     was wrong."""
-    if any(f.kind in HALTS and f.node == first.node and abs(f.begin - first.at) < 0.25 for f in trouble.faults):
+    if any(f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end for f in trouble.faults):
         return [HALTED]
     senders = {p.node for p in pages if first.at <= p.at <= second.at}
     kinds = trouble.around(first.at, second.at, senders)

@@ -1387,7 +1387,7 @@ static void before_a_retry_it_is_asked_again_and_a_lender_that_has_spoken_is_wai
         answer(&w, 0, SEND_RETRY, "down");
         advance(&w, 2500);
         EXPECT(&w, speaks ? "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1300 due 2; @1700 due 2; @2400 due 2; @2500 attempt 2"
-                          : "@0 fail 1; retry; @1000 due 2; attempt 2");
+                          : "@0 fail 1; retry; @1000 due 2; @1100 due 2; @1150 due 2; @1250 attempt 2");
         end(&w);
     }
 }
@@ -2423,7 +2423,7 @@ static void a_lender_that_was_silent_is_waited_for_again_when_the_members_change
         advance(&w, 1000);
         notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, members, 1 }, true);
         answer(&w, 0, SEND_RETRY, "down");
-        advance(&w, 1000); /* it stands back */
+        advance(&w, 1250); /* it stands back, and asks */
         assert_int_equal(w.attempts_count, members == 3 ? 2 : 1);
         end(&w);
     }
