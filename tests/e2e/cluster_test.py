@@ -68,18 +68,28 @@ def restarts_one_after_another_repeat_nothing():
     c.expect_once(names)
 
 
-def a_receiver_that_recovers_hears_each_group_once():
-    broken = threading.Event()
-    broken.set()
-    sink = Sink(answer=lambda n, path, body: 500 if broken.is_set() else 200)
+def a_receiver_that_recovers_hears_each_group_once(first_dies=False):
+    def take(_, __, body):
+        if not recovered.is_set():
+            return 500
+        taken.append(json.loads(body))
+        time.sleep(0.2)
+        return 200
+    recovered, taken, sink = threading.Event(), [], Sink(answer=take)
+    sink.bodies = taken.copy
     c = Cluster("tocsin", "tocsin", "tocsin", sink=sink)
     names = [f"late{i}" for i in range(100)]
     c.fire(names)
-    time.sleep(8)
-    with sink.lock:
-        sink.calls.clear()
-    broken.clear()
+    time.sleep(6.5)
+    if first_dies:  # and is still a member when the others' retries are woken
+        min(c.nodes, key=lambda n: n.status()["name"]).kill()
+    time.sleep(1.5)
+    recovered.set()
     c.expect_once(names)
+
+
+def a_receiver_that_recovers_hears_each_group_once_without_the_first_replica():
+    a_receiver_that_recovers_hears_each_group_once(first_dies=True)
 
 
 def two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
@@ -169,6 +179,7 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
 main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
       a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
       a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
+      a_receiver_that_recovers_hears_each_group_once_without_the_first_replica,
       two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn, silences_and_notifications_cross_a_mixed_cluster,
       debians_alertmanagers_and_we_agree_over_mutual_tls, a_new_certificate_is_used_without_a_restart,
       a_shared_key_encrypts_and_a_wrong_one_is_refused])
