@@ -273,8 +273,11 @@ static mono_ms silence_over(const struct run *r)
     ASSERT(r->serial && nt->lender < nt->members.n);
     bool may_be_gone = is_lender(nt) || nt->members.v[nt->lender].absent; /* nobody has to answer then */
     int64_t wait_ms = may_be_gone ? answer_ms(nt) / 3 : answer_ms(nt);
-    if (nt->lender_silent && !is_lender(nt)) /* a third may be at it, woken by the same recovery of the receiver */
-        wait_ms = nt->members.n > 2 ? clamp(wait_ms, 0, RETRY_LEAD_MS) : 0;
+    if (nt->lender_silent && !is_lender(nt))
+        wait_ms = 0;
+    /* A third may be woken by the same recovery of the receiver. In so long one of the two asks while the other is at it. */
+    if (!is_lender(nt) && nt->members.n > 2 && wait_ms < RETRY_LEAD_MS)
+        wait_ms = RETRY_LEAD_MS;
     return later(own_time(r), mono_add(r->asked_at, wait_ms));
 }
 
