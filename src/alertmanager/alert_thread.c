@@ -145,7 +145,8 @@ static void perform_notify(struct alert_thread *t, struct notify_effect *e)
         send_thread_attempt(t->send, &e->attempt);
         break;
     case NOTIFY_CANCEL:
-        send_thread_cancel(t->send, e->attempt.id);
+    case NOTIFY_WITHDRAW:
+        send_thread_cancel(t->send, e->attempt.id, e->kind == NOTIFY_WITHDRAW);
         break;
     case NOTIFY_RECORD:
         t->logged_at = loop_now(t->loop);

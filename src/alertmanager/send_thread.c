@@ -15,7 +15,7 @@
 
 struct send_mail {
     struct mail mail;
-    bool cancel;
+    bool cancel, unless_left;
     uint64_t id;
     struct notify_attempt attempt;
 };
@@ -58,7 +58,9 @@ static void deliver(void *arg, struct mail *m)
 {
     struct send_thread *s = arg;
     struct send_mail *mail = container_of(m, struct send_mail, mail);
-    if (mail->cancel)
+    if (mail->unless_left)
+        notify_io_withdraw(s->io, mail->id);
+    else if (mail->cancel)
         notify_io_cancel(s->io, mail->id);
     else
         notify_io_attempt(s->io, &mail->attempt);
@@ -96,10 +98,11 @@ void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
     atomic_fetch_sub(&s->in_flight, 1);
 }
 
-void send_thread_cancel(struct send_thread *s, uint64_t attempt)
+void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_left)
 {
     struct send_mail *m = MEM_NEW(struct send_mail);
     m->cancel = true;
+    m->unless_left = unless_left;
     m->id = attempt;
     if (!mailbox_post_answer(s->inbox, &m->mail))
         mem_free(m);

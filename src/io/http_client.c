@@ -666,6 +666,11 @@ void http_client_send(struct http_client *c, struct http_call *call)
     proceed(s);
 }
 
+bool http_call_has_left(const struct http_call *call)
+{
+    return call->state && call->state->left;
+}
+
 void http_client_cancel(struct http_client *c, struct http_call *call)
 {
     struct http_call_state *s = call->state;

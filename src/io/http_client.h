@@ -106,6 +106,7 @@ struct http_call {
 void http_client_send(struct http_client *c, struct http_call *call); /* done is never called from within */
 /* Requests that their owner holds back because others of his still wait here: counted as waiting, that is all. */
 void http_client_held_back(struct http_client *c, size_t n);
+bool http_call_has_left(const struct http_call *call); /* it is under way, and may reach the server even if it is cancelled */
 void http_client_cancel(struct http_client *c, struct http_call *call); /* done is not called; fine if not under way */
 
 #endif

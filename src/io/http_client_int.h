@@ -72,6 +72,7 @@ struct http_call_state {
     bool has_url;
     bool cross_host;       /* redirected away from where the credentials belong */
     unsigned redirects;
+    bool left;             /* a request of it has begun to go out */
     bool again;            /* asked a second time: the connection that was kept alive had ended */
     struct str authorization; /* OAuth's */
     struct curl_slist *secrets; /* that were sent in headers; in the arena */

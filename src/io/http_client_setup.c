@@ -284,8 +284,9 @@ static int before_request(void *arg, char *remote, char *local, int remote_port,
     (void)remote, (void)local, (void)remote_port, (void)local_port;
     if (!s->call)
         return CURL_PREREQFUNC_ABORT;
+    s->left = true;
     mono_ms answered_by = mono_add(loop_now(s->client->loop), s->call->answer_ms);
-    if (timer_is_armed(&s->deadline.entry) && mono_before(s->deadline.entry.deadline, answered_by))
+    if (s->call->answer_ms && timer_is_armed(&s->deadline.entry) && mono_before(s->deadline.entry.deadline, answered_by))
         loop_timer_at(s->client->loop, &s->deadline, answered_by);
     return CURL_PREREQFUNC_OK;
 }
@@ -698,8 +699,7 @@ bool call_setup(struct http_call_state *s, struct err *err)
     if (!add_headers(s, c, err) || !set_proxy(s, c ? &c->proxy : NULL, tls, err))
         return false;
     curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
-    if (s->call->answer_ms)
-        curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
+    curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
     if (str_eq(u.scheme, STR("https")) && !set_tls(s, tls, err))
         return false;
     if (str_eq(u.scheme, STR("https")) && fits_url(tls->server_name) && !rename_host(s, tls->server_name, &u, err))

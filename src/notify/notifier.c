@@ -331,14 +331,17 @@ static void run_cancelled(struct stage_call *c, struct run *r)
 /* ---- Walking the stages ---- */
 
 /* An attempt in flight: others may have the turn when it takes too long, and when one of them has said all, it ends: it may
- * still be waiting for a name or a connection. */
+ * still be waiting for a name or a connection. A request that has left cannot be called back, and may arrive after later news. So it
+ * is answered and logged like any other: then that news is told again. */
 static void attempt_step(struct stage_call *c, struct run *r)
 {
     ASSERT(r->stage == AT_SEND && r->n);
     if (!mono_before(c->now, r->timer.deadline))
         notify_turn_overdue(c, r);
-    if (!r->called_off && r->undecided && notify_is_said(c, r))
-        notify_turn_call_off(c, r);
+    if (!r->called_off && r->undecided && notify_is_said(c, r)) {
+        r->called_off = true;
+        notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = r->attempt;
+    }
 }
 
 static void run_step(struct stage_call *c, struct run *r)

@@ -60,6 +60,7 @@ struct run {
     mono_ms sent_at;          /* the attempt in flight, or when it last stood in line */
     bool overdue;             /* the same */
     bool called_off;          /* the same: somebody else has said it meanwhile, or will */
+    bool cancelled;           /* and it is not waited for, even if its request has left */
     bool given_up;            /* the same: cancelled for a new one at its own time */
     bool slept;               /* the same: this process was stopped meanwhile */
     bool counted;             /* passed dedup once: alertmanager_notifications_total */
@@ -193,7 +194,6 @@ mono_ms notify_turn_ask(struct stage_call *c, struct run *r);
 bool notify_turn_is_offered_first(const struct stage_call *c, const struct run *r);
 void notify_turn_begin(struct stage_call *c, struct run *r); /* an attempt begins */
 void notify_turn_overdue(struct stage_call *c, struct run *r); /* its time is over */
-void notify_turn_call_off(struct stage_call *c, struct run *r); /* its attempt in flight is cancelled, which is no failure */
 void notify_turn_paused(struct notifier *nt, mono_ms now, struct run *r); /* this process was stopped meanwhile */
 void notify_turn_end(struct stage_call *c, struct run *r, const struct notify_result *res);
 void notify_turn_spared(struct stage_call *c, struct run *r);

@@ -37,6 +37,7 @@ struct work {
     uint32_t requests;
     bool own_timeout; /* the request's timeout_ms is shorter than the deadline */
     bool in_call;
+    bool withdrawn; /* the request that has left is its last */
 };
 
 struct running {
@@ -237,6 +238,10 @@ static void advance(struct running *r, const struct send_response *res)
     w->at.now = clock_wall();
     w->request = (struct send_request){ 0 };
     enum send_verdict verdict = w->at.row->step(&w->at, res, &w->request, &why);
+    if (verdict == SEND_REQUEST && w->withdrawn) {
+        answer_cancelled(r);
+        return;
+    }
     if (verdict == SEND_REQUEST && w->requests < STEPS_MAX) {
         perform(r);
         return;
@@ -370,6 +375,15 @@ void notify_io_cancel(struct notify_io *io, uint64_t attempt)
     else if (r->work)
         http_client_cancel(io->http, &r->work->http);
     answer_cancelled(r);
+}
+
+void notify_io_withdraw(struct notify_io *io, uint64_t attempt)
+{
+    struct running *r = map64_get(&io->running, attempt);
+    if (r && r->work && http_call_has_left(&r->work->http))
+        r->work->withdrawn = true;
+    else
+        notify_io_cancel(io, attempt);
 }
 
 struct http_client *notify_io_client(struct notify_io *io)

@@ -116,6 +116,7 @@ struct notify_notice {
 enum notify_effect_kind {
     NOTIFY_ATTEMPT, /* attempt */
     NOTIFY_CANCEL,  /* attempt.id: nobody waits for it any more; it is still answered */
+    NOTIFY_WITHDRAW, /* attempt.id: the same, unless its request has left */
     NOTIFY_RECORD,  /* bytes: one record of the notification log with its length: journal, and the mesh under "nfl" */
     NOTIFY_RECORD_AGAIN, /* bytes: a record that is in the log; the mesh only: somebody has missed it */
     NOTIFY_CLAIM,   /* claim: to the members that take part or, if `to` has a name, to that one, under CLAIMS_MESH_KEY */

@@ -191,12 +191,12 @@ static struct run *twin_in_flight(const struct run *r)
     return NULL;
 }
 
-void notify_turn_call_off(struct stage_call *c, struct run *r)
+static void cancel(struct stage_call *c, struct run *r)
 {
     ASSERT(r->attempt);
-    if (!r->called_off)
+    if (!r->cancelled)
         notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = r->attempt;
-    r->called_off = true;
+    r->called_off = r->cancelled = true;
 }
 
 static bool may_borrow(const struct stage_call *c, const struct run *r)
@@ -222,7 +222,7 @@ mono_ms notify_turn_due(struct stage_call *c, struct run *r)
     struct notifier *nt = c->nt;
     struct run *twin = twin_in_flight(r);
     if (twin && twin->overdue && twin->flush->abandoned) /* the reload may have mended just that */
-        notify_turn_call_off(c, twin);
+        cancel(c, twin);
     if (twin)
         return r->flush->deadline; /* woken when that has ended */
     mono_ms own = own_time(r), at = own;
@@ -369,7 +369,7 @@ void notify_turn_begin(struct stage_call *c, struct run *r)
     ASSERT(!timer_is_armed(&r->timer)); /* it changes heaps */
     ASSERT_SLOW(!twin_in_flight(r));
     r->go_until = (mono_ms){ 0 };
-    r->overdue = r->called_off = r->given_up = r->slept = false;
+    r->overdue = r->called_off = r->cancelled = r->given_up = r->slept = false;
     atomic_store_explicit(&r->n->begun, false, memory_order_relaxed);
     r->sent_at = c->now;
     timer_arm(&c->nt->overdue_timers, &r->timer, overdue_at(c->nt, r));

@@ -121,6 +121,25 @@ def a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager(
         wait_for(f"{kind}: it is told again", lambda: c.heard()["page"] == 2, 30, 0.1)
 
 
+def an_end_that_arrives_after_the_next_start_is_not_the_last_word():
+    """The first "resolved" is slow on its way. Meanwhile another replica tells the end, and that the alert fires anew."""
+    for kind in ("am", "tocsin"):
+        taken, arrives = [], threading.Event()
+
+        def take(n, _, body):
+            if n == 1:
+                arrives.wait(30)
+            taken.append(json.loads(body)["status"])
+            return 200
+        c = Cluster(kind, kind, sink=Sink(answer=take), peer_timeout=1, interval="1s")
+        c.sink.server.handle_error = lambda *_: None
+        for n in (1, 2, 3):
+            c.fire(["page"], ends=time.time() if n == 2 else None)
+            wait_for(f"{kind}: word {n}", lambda: len(taken) >= n, 15, 0.05)
+        arrives.set()
+        wait_for(f"{kind}: it is put right", lambda: taken[:5] == ["firing", "resolved", "firing", "resolved", "firing"], 15, 0.1)
+
+
 def silences_and_notifications_cross_a_mixed_cluster():
     c = Cluster("am", "am", "tocsin")
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
@@ -179,7 +198,7 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
 main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
       a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
       a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
-      a_receiver_that_recovers_hears_each_group_once_without_the_first_replica,
+      a_receiver_that_recovers_hears_each_group_once_without_the_first_replica, an_end_that_arrives_after_the_next_start_is_not_the_last_word,
       two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn, silences_and_notifications_cross_a_mixed_cluster,
       debians_alertmanagers_and_we_agree_over_mutual_tls, a_new_certificate_is_used_without_a_restart,
       a_shared_key_encrypts_and_a_wrong_one_is_refused])

@@ -334,6 +334,7 @@ static void perform(struct alert_world *w)
             perform_attempt(w, &e->attempt);
             break;
         case NOTIFY_CANCEL:
+        case NOTIFY_WITHDRAW:
             cancel(w, e->attempt.id);
             break;
         case NOTIFY_RECORD:

@@ -320,6 +320,38 @@ static void tokens_serve_many_attempts(void **state)
     close(listener);
 }
 
+static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_more(void **state)
+{
+    struct world w;
+    uint16_t port;
+    int listener = listen_any(&port);
+    struct buf seen = { 0 };
+    (void)state;
+    begin(&w, RECEIVER_WECHAT, "api_url: http://", port, "/\ncorp_id: c\napi_secret: s\nto_user: u\nmessage: m\n");
+    attempt(&w, 1, never);
+    int fd = take_call(&w, listener);
+    hear(&w, fd, &seen, "\r\n\r\n");
+    notify_io_withdraw(w.io, 1);
+    assert_false(w.outcomes[1].done);
+    reply(fd, "200 OK", "{\"access_token\":\"tok\"}");
+    wait_result(&w, 1);
+    assert_int_equal(w.outcomes[1].reason, SEND_REASON_CANCELED);
+    assert_int_equal(w.outcomes[1].requests, 1);
+    attempt(&w, 2, never);
+    hear(&w, fd, &seen, "}\n");
+    notify_io_withdraw(w.io, 2);
+    reply(fd, "200 OK", "{\"errcode\":0}");
+    wait_result(&w, 2);
+    assert_int_equal(w.outcomes[2].verdict, SEND_DONE);
+    attempt(&w, 3, never);
+    notify_io_withdraw(w.io, 3); /* before the loop has turned */
+    assert_int_equal(w.outcomes[3].reason, SEND_REASON_CANCELED);
+    end(&w);
+    buf_deinit(&seen);
+    close(fd);
+    close(listener);
+}
+
 static void mail_goes_by_smtp(void **state)
 {
     static const struct {
@@ -380,6 +412,7 @@ int main(void)
         cmocka_unit_test(attempt_that_stood_in_line_for_too_long_is_given_back_unsent),
         cmocka_unit_test(secrets_of_urls_stay_secret),
         cmocka_unit_test(tokens_serve_many_attempts),
+        cmocka_unit_test(withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_more),
         cmocka_unit_test(mail_goes_by_smtp),
         cmocka_unit_test(route_labels_are_rendered_for_the_attempt),
     };

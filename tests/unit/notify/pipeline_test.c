@@ -26,7 +26,7 @@ struct world {
     mono_ms now;
     struct str group_key; /* of the next flushes */
     struct notify_attempt attempts[64];
-    size_t attempts_count, claims, cancels, records, records_again;
+    size_t attempts_count, claims, cancels, withdrawals, records, records_again;
     struct claim_message last_claim;
     bool last_claim_alone; /* was for one member */
     enum notify_notice_kind notices[16];
@@ -116,7 +116,8 @@ static void trace(struct world *w, const struct notify_effect *e)
     static const char *const notices[] = { "failed", "cancelled", "retry", "refused",      "recovered",
                                            "sent",   "",          "hangs", "answers again" };
     static const char *const others[] = {
-        [NOTIFY_CANCEL] = "cancel", [NOTIFY_RECORD] = "record", [NOTIFY_RECORD_AGAIN] = "record again"
+        [NOTIFY_CANCEL] = "cancel", [NOTIFY_WITHDRAW] = "withdraw",
+        [NOTIFY_RECORD] = "record", [NOTIFY_RECORD_AGAIN] = "record again"
     };
     if (e->kind == NOTIFY_NOTICE && e->notice.kind == NOTIFY_NOTICE_FLUSHING)
         return;
@@ -147,6 +148,9 @@ static void take_effects(struct world *w)
             break;
         case NOTIFY_CANCEL:
             w->cancels++;
+            break;
+        case NOTIFY_WITHDRAW:
+            w->withdrawals++;
             break;
         case NOTIFY_HEAR:
             break;
@@ -952,9 +956,9 @@ static void attempt_that_hangs_is_called_off_when_a_peer_has_said_it(void **stat
     flush(&w, put(&w, "A", 3600 * 1000));
     sender_begins(&w);
     advance(&w, 14600);
-    assert_int_equal(w.cancels, 0);
+    assert_int_equal(w.withdrawals, 0);
     log_for_a_peer(&w);
-    assert_int_equal(w.cancels, 1);
+    assert_int_equal(w.withdrawals, 1);
     assert_int_equal(outcome(&w), -1);
     answer(&w, 0, SEND_RETRY, "context canceled");
     assert_int_equal(outcome(&w), 1);
@@ -973,7 +977,7 @@ static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void
     sender_begins(&w);
     advance(&w, 2000);
     log_for_a_peer(&w);
-    assert_int_equal(w.cancels, 1);
+    assert_int_equal(w.withdrawals, 1);
     answer_because(&w, 0, SEND_RETRY, SEND_REASON_CANCELED, "context canceled");
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(w.claims, 0);
@@ -2804,7 +2808,7 @@ static void an_attempt_that_a_peer_has_said_meanwhile_is_called_off_at_once_and_
     advance(&w, 1000);
     log_for_a_peer(&w);
     advance(&w, 20000);
-    EXPECT(&w, "@0 attempt 1; @1000 cancel; @14500 hangs; fail 0");
+    EXPECT(&w, "@0 attempt 1; @1000 withdraw; @14500 hangs; fail 0");
     end(&w);
 }
 
