@@ -6,6 +6,8 @@
  *     TIMER   u8 3 | uvarint flags (1: flushed) | text route id | le64 fingerprint of labels | time due
  *     SAVED   u8 4 | time at
  *     TOLD    u8 5 | { le64 mark }*
+ *     VOICES  u8 6 | { le64 fingerprint | le64 source | le64 end in ms }*
+ *     SUMS    u8 7 | le32 silences | le32 nflog
  *
  *     time = varint seconds | uvarint nanoseconds    text = uvarint bytes | bytes    pairs = uvarint n | { text | text }*
  *
@@ -108,6 +110,13 @@ void alert_record_write_told(struct buf *out, struct str marks)
     ASSERT(marks.n % sizeof(uint64_t) == 0); /* R1 */
     buf_byte(out, ALERT_RECORD_TOLD);
     buf_str(out, marks);
+}
+
+void alert_record_write_sums(struct buf *out, struct alert_sums sums)
+{
+    buf_byte(out, ALERT_RECORD_SUMS);
+    buf_le32(out, sums.silences);
+    buf_le32(out, sums.nflog);
 }
 
 void alert_record_write_voices(struct buf *out, const struct alert_voice *v, size_t n)
@@ -213,6 +222,11 @@ bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *
     case ALERT_RECORD_VOICES:
         ok = rest.n % VOICE_BYTES == 0;
         r->voices = rest;
+        break;
+    case ALERT_RECORD_SUMS:
+        ok = rest.n == 2 * CRC_BYTES;
+        if (ok)
+            r->sums = (struct alert_sums){ get_le32(rest.p), get_le32(rest.p + CRC_BYTES) };
         break;
     default:
         break;

@@ -16,6 +16,7 @@ enum alert_record_kind {
     ALERT_RECORD_SAVED = 4, /* alert_store_alive() when this was written */
     ALERT_RECORD_TOLD = 5,  /* marks of alert_store_tell(): 8 bytes each */
     ALERT_RECORD_VOICES = 6, /* for peers: fingerprint, source, end in ms: 24 bytes each */
+    ALERT_RECORD_SUMS = 7,  /* of the files that were written with this snapshot, whose format has none */
 };
 #define ALERT_TIMES_BYTES 24
 #define ALERT_RECORD_BYTES_MAX (4u << 20)
@@ -32,6 +33,9 @@ struct alert_timer {
     struct wire_time due; /* WIRE_TIME_ZERO: the group is gone */
     bool flushed; /* it has been flushed before: new alerts wait for group_interval, not for group_wait */
 };
+struct alert_sums { /* CRC-32C */
+    uint32_t silences, nflog;
+};
 struct alert_record {
     enum alert_record_kind kind;
     struct alert_spec alert;   /* ALERT_RECORD_WHOLE */
@@ -40,6 +44,7 @@ struct alert_record {
     struct wire_time saved_at;
     struct str told;           /* ALERT_RECORD_TOLD: alert_store_restore_told() */
     struct str voices;         /* ALERT_RECORD_VOICES: alert_voice_at() */
+    struct alert_sums sums;
 };
 
 void alert_record_write(struct buf *out, const struct alert_slot *s);          /* WHOLE */
@@ -51,6 +56,7 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *t);
 void alert_record_write_saved(struct buf *out, struct wire_time at);
 void alert_record_write_told(struct buf *out, struct str marks);
 void alert_record_write_voices(struct buf *out, const struct alert_voice *v, size_t n);
+void alert_record_write_sums(struct buf *out, struct alert_sums sums);
 /* ERR_CORRUPT. */
 MUST_CHECK bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *r, struct err *err);
 size_t alert_times_count(const struct alert_record *r);

@@ -1,10 +1,13 @@
 /* The folder at start: it is taken, so that no second process writes to it; the snapshots are read, the journal is replayed over
  * them, and a first record says that the disk can be written.
  *
- * R1  The lock is the open file `tocsin.lock`; its text names the owner for whoever comes second. */
+ * R1  The lock is the open file `tocsin.lock`; its text names the owner for whoever comes second.
+ * R2  `silences` and `nflog` are Alertmanager's files and have no checksum; theirs stand in `alerts`. One that does not fit may be damaged,
+ *     or as well written by Alertmanager or taken from a backup. So it is in force, but each record in it gives way to another copy. */
 #include "keeper/keeper_int.h"
 
 #include "alert/record.h"
+#include "wire/crc.h"
 #include "wire/varint.h"
 
 static const size_t SNAPSHOT_BYTES_MAX = (size_t)4 << 30, OWNER_BYTES_MAX = 256;
@@ -13,6 +16,8 @@ struct restoring {
     struct keeper *k;
     struct wire_time alive, now;
     struct arena arena;
+    bool has_sums;
+    struct alert_sums sums;
 };
 
 /* ---- Records ---- */
@@ -40,6 +45,10 @@ static void restore_alert_record(struct restoring *r, const struct alert_record 
         return;
     case ALERT_RECORD_TOLD:
         alert_store_restore_told(alerts, rec->told);
+        return;
+    case ALERT_RECORD_SUMS:
+        r->has_sums = true;
+        r->sums = rec->sums;
         return;
     case ALERT_RECORD_VOICES: /* of peers, to peers */
         return;
@@ -143,7 +152,7 @@ static size_t load_what_is_whole(struct keeper *k, struct str file, load_fn *loa
 }
 
 /* A damaged one costs what is damaged in it: the other replicas have the rest, and somebody must be told what fires. */
-static bool restore_file(struct keeper *k, enum keeper_file_kind which, const char *name, load_fn *load, struct err *err)
+static bool restore_file(struct keeper *k, enum keeper_file_kind which, const char *name, load_fn *load, uint32_t *sum, struct err *err)
 {
     struct str path = k->jobs[KEEPER_SNAPSHOT].files[which].path;
     struct buf file = { 0 };
@@ -158,19 +167,35 @@ static bool restore_file(struct keeper *k, enum keeper_file_kind which, const ch
         KEEPER_TELL(k, LOG_ERROR, "A snapshot is damaged; what is whole in it is in force, the rest comes from the other replicas",
                     LOG_CSTR("snapshot", name), LOG_INT("records", loaded), LOG_STR("kept", copy), LOG_ERR(&damage));
     }
+    *sum = crc32c(0, file.p, file.n);
     buf_deinit(&file);
     return ok || err_wrap(err, "error loading %s snapshot", name);
+}
+
+/* R2. An empty one has nothing to doubt. */
+static bool is_doubted(const struct restoring *r, const char *name, uint32_t written, uint32_t read)
+{
+    bool doubted = read != 0 && (!r->has_sums || written != read);
+    if (doubted && r->has_sums)
+        KEEPER_TELL(r->k, LOG_WARN, "A snapshot is not as tocsin wrote it; it is in force, but where the other replicas differ, they count",
+                    LOG_CSTR("snapshot", name));
+    return doubted;
 }
 
 static bool read_snapshots(struct restoring *r, struct err *err)
 {
     struct keeper *k = r->k;
     struct buf file = { 0 };
-    bool ok = restore_file(k, KEEPER_FILE_NFLOG, "notification log", load_nflog, err) &&
-              restore_file(k, KEEPER_FILE_SILENCES, "silences", load_silences, err) &&
+    struct alert_sums read = { 0 };
+    bool ok = restore_file(k, KEEPER_FILE_NFLOG, "notification log", load_nflog, &read.nflog, err) &&
+              restore_file(k, KEEPER_FILE_SILENCES, "silences", load_silences, &read.silences, err) &&
               read_optional(k->fs, k->jobs[KEEPER_SNAPSHOT].files[KEEPER_FILE_ALERTS].path, &file, err);
     if (ok && file.n)
         restore_alerts_file(r, buf_view(&file));
+    if (ok && is_doubted(r, "notification log", r->sums.nflog, read.nflog))
+        nflog_doubt(k->nflog);
+    if (ok && is_doubted(r, "silences", r->sums.silences, read.silences))
+        silence_store_doubt(k->silences);
     buf_deinit(&file);
     return ok;
 }

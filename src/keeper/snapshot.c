@@ -7,6 +7,7 @@
 #include "keeper/keeper_int.h"
 
 #include "alert/record.h"
+#include "wire/crc.h"
 
 static const int64_t TRY_AGAIN_MS = 60000;
 static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000, TOLD_BYTES = 1024 * 1024;
@@ -67,9 +68,14 @@ static bool encode_alerts(struct keeper *k, struct keeper_now now)
     return true;
 }
 
-static void end_alerts(struct keeper *k, struct buf *out)
+static uint32_t sum_of(const struct keeper_file *f)
 {
-    struct buf told = { 0 };
+    return crc32c(0, f->bytes.p, f->bytes.n);
+}
+
+static void end_alerts(struct keeper *k, struct keeper_file *files)
+{
+    struct buf told = { 0 }, *out = &files[KEEPER_FILE_ALERTS].bytes;
     alert_store_write_told(k->alerts, &told);
     for (struct str rest = buf_view(&told); rest.n; rest = str_from(rest, TOLD_BYTES)) {
         buf_reset(&k->scratch);
@@ -77,6 +83,9 @@ static void end_alerts(struct keeper *k, struct buf *out)
         alert_snapshot_add(out, buf_view(&k->scratch));
     }
     buf_deinit(&told);
+    buf_reset(&k->scratch);
+    alert_record_write_sums(&k->scratch, (struct alert_sums){ sum_of(&files[KEEPER_FILE_SILENCES]), sum_of(&files[KEEPER_FILE_NFLOG]) });
+    alert_snapshot_add(out, buf_view(&k->scratch));
     alert_snapshot_end(out);
 }
 
@@ -118,7 +127,7 @@ void keeper_snapshot_step(struct keeper *k, struct keeper_now now)
         histogram_observe(&nflog_stats(k->nflog)->gc_duration, k->phase_seconds[k->phase]);
         begin_encoding(k);
     } else if (k->phase == SNAP_TIMERS) {
-        end_alerts(k, &files[KEEPER_FILE_ALERTS].bytes);
+        end_alerts(k, files);
         keeper_post(k, now, KEEPER_SNAPSHOT);
     }
     next_phase(k);

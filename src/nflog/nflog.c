@@ -22,6 +22,7 @@ struct place {
     size_t at; /* in places */
     struct str key, record;
     struct wire_time timestamp, expires_at;
+    bool doubted;
 };
 struct nflog {
     int64_t retention_ms;
@@ -349,9 +350,10 @@ static void put(struct nflog *l, struct str key, struct str record, struct wire_
     p->record = str_of(text + key.n, record.n);
     p->timestamp = timestamp;
     p->expires_at = expires_at;
+    p->doubted = false;
     struct place *before = map_put(&l->by_key, p->key, p);
     ASSERT(!before || l->places[before->at] == before); /* N1 */
-    ASSERT(!before || wire_time_cmp(before->timestamp, timestamp) < 0); /* or peers would keep the other */
+    ASSERT(!before || before->doubted || wire_time_cmp(before->timestamp, timestamp) < 0); /* or peers would keep the other */
     p->at = before ? before->at : take_place(l);
     l->places[p->at] = p;
     ASSERT(l->by_key.count + l->free_count == l->places_count); /* N2 */
@@ -450,7 +452,16 @@ static bool check(struct str bytes, struct err *err)
     return bytes.n == 0 || err_set(err, ERR_CORRUPT, "notification log: truncated message");
 }
 
-/* Takes the record if it is news by upstream's rule. */
+/* Newer wins, as upstream. A copy of the same time settles a doubt. */
+static bool is_news(struct place *p, struct wire_time timestamp, struct str record)
+{
+    int order = p ? wire_time_cmp(p->timestamp, timestamp) : -1;
+    if (order != 0)
+        return order < 0;
+    p->doubted = p->doubted && !str_eq(p->record, record);
+    return p->doubted;
+}
+
 static bool merge_record(struct nflog *l, struct str record, bool loading, struct wire_time now)
 {
     struct parsed p;
@@ -462,8 +473,7 @@ static bool merge_record(struct nflog *l, struct str record, bool loading, struc
         return false;
     buf_reset(&l->scratch);
     nflog_key_write(&l->scratch, e->group_key, &e->receiver);
-    struct wire_time stored;
-    if (nflog_timestamp(l, buf_view(&l->scratch), &stored) && wire_time_cmp(stored, e->timestamp) >= 0)
+    if (!is_news(map_get(&l->by_key, buf_view(&l->scratch)), e->timestamp, record))
         return false;
     put(l, buf_view(&l->scratch), record, e->timestamp, e->expires_at);
     if (l->merged && !loading)
@@ -506,6 +516,13 @@ static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct
 struct replica nflog_replica(struct nflog *l)
 {
     return (struct replica){ .key = STR("nfl"), .state = l, .check = check, .merge = merge, .encode = encode };
+}
+
+void nflog_doubt(struct nflog *l)
+{
+    for (size_t i = 0; i < l->places_count; i++)
+        if (l->places[i])
+            l->places[i]->doubted = true;
 }
 
 bool nflog_load(struct nflog *l, struct str bytes, struct err *err)

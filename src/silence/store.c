@@ -133,6 +133,7 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
     }
     e->value = value;
     e->expires_at = expires_at;
+    e->doubted = false;
     const struct entry *twin = map_put(&st->by_id, value->id, e);
     ASSERT(!twin); /* S1 */
     ASSERT(st->by_id.count + st->free_count == st->places_count);
@@ -143,13 +144,16 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
     return e;
 }
 
-/* Newer wins; of two that were updated at the same instant the one that lasts longer. */
-static bool is_news(const struct entry *e, const struct silence *s)
+/* Newer wins; of two that were updated at the same instant the one that lasts longer. Such a copy settles a doubt. */
+static bool is_news(struct entry *e, const struct silence *s)
 {
     if (!e)
         return true;
     int order = wire_time_cmp(e->value->updated_at, s->updated_at);
-    return order < 0 || (order == 0 && wire_time_cmp(e->value->ends_at, s->ends_at) < 0);
+    if (order != 0)
+        return order < 0;
+    e->doubted = e->doubted && !str_eq(e->value->record, s->record);
+    return e->doubted || wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
 }
 
 /* ---- Life cycle ---- */
@@ -579,6 +583,13 @@ bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, si
 struct replica silence_store_replica(struct silence_store *st)
 {
     return (struct replica){ .key = STR("sil"), .state = st, .check = check, .merge = merge, .encode = encode };
+}
+
+void silence_store_doubt(struct silence_store *st)
+{
+    for (size_t i = 0; i < st->places_count; i++)
+        if (st->places[i])
+            st->places[i]->doubted = true;
 }
 
 bool silence_store_load(struct silence_store *st, struct str bytes,

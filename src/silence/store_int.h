@@ -19,6 +19,7 @@ struct entry {
     struct wire_time expires_at;
     uint32_t refs;
     bool dead;       /* no longer in the store */
+    bool doubted;    /* silence_store_doubt() */
     struct index_spot *spots; /* of all its refs in the index */
     size_t spots_count;       /* 0: it is not indexed */
     bool queued;     /* waits to be matched against the alerts */

@@ -306,6 +306,8 @@ static void a_record_has_4_mib_and_4096_labels_at_most(void **state)
     assert_string_equal(err.text, "record of an alert: 4194305 bytes");
     assert_false(alert_record_parse(&a, STR_EMPTY, &r, &err));
     assert_string_equal(err.text, "record of an alert: 0 bytes");
+    assert_true(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0\0"), &r, &err) && r.sums.silences == 1 && r.sums.nflog == 2);
+    assert_false(alert_record_parse(&a, STR("\7\1\0\0\0\2\0\0"), &r, &err));
     assert_true(alert_record_parse(&a, STR("\5" FP), &r, &err) && str_eq(r.told, STR(FP)) && alert_times_count(&r) == 0);
     mem_free(route);
     buf_deinit(&b);

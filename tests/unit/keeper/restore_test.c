@@ -163,6 +163,56 @@ static void of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept(vo
     }
 }
 
+static struct str with_other_letter(struct world *w, struct str bytes, struct str in, char letter)
+{
+    struct str copy = arena_str(&w->arena, bytes);
+    ((char *)(uintptr_t)copy.p)[str_find(bytes, in)] = letter;
+    return copy;
+}
+
+static void assert_state(struct world *w, const char *key, struct str records)
+{
+    const struct replica r = key[0] == 's' ? silence_store_replica(keeper_silences(w->k)) : nflog_replica(keeper_nflog(w->k));
+    struct buf state = { 0 };
+    replica_encode_all(&r, &state);
+    assert_true(str_eq(buf_view(&state), records));
+    buf_deinit(&state);
+}
+
+static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void **state)
+{
+    enum { CHANGED = 1, SILENCES = 2, CONFIRMED = 4, CASES = 8 };
+    (void)state;
+    for (int how = 0; how < CASES; how++) {
+        struct world w;
+        struct buf records = { 0 };
+        const char *key = how & SILENCES ? "sil" : "nfl";
+        begin(&w);
+        struct nflog *peer = nflog_new(RETENTION_MS);
+        const struct nflog_value data = { .key = STR("me"), .kind = NFLOG_STR, .s = STR("v") };
+        nflog_log(peer, wall_at(0), &(struct nflog_entry){ .group_key = STR("g"), .data = &data, .data_count = 1 }, HOUR_MS, &records);
+        struct str sound = how & SILENCES ? peer_silences(&w, 1, 0, 0, 1) : buf_view(&records);
+        struct str changed = with_other_letter(&w, sound, STR("me"), 'w'), third = with_other_letter(&w, sound, STR("me"), 'h');
+        hear(&w, key, sound);
+        keeper_stop(w.k, now(&w));
+        run(&w, 2, true);
+        if (how & CHANGED)
+            memfs_put(w.disk, how & SILENCES ? STR("data/silences") : STR("data/nflog"), changed);
+        restart(&w, 0);
+        assert_int_equal(str_contains(buf_view(&w.trace), STR("WARN A snapshot is not as tocsin wrote it")), how & CHANGED);
+        struct str own = how & CHANGED ? changed : sound;
+        assert_state(&w, key, own);
+        hear(&w, key, how & CONFIRMED ? own : how & CHANGED ? sound : changed);
+        hear(&w, key, third);
+        assert_state(&w, key, how & CONFIRMED ? own : sound);
+        restart_from(&w, false, 0);
+        assert_state(&w, key, how & CONFIRMED ? own : sound);
+        nflog_free(peer);
+        buf_deinit(&records);
+        end(&w);
+    }
+}
+
 static void a_damaged_snapshot_on_a_full_disk_does_not_end_the_start(void **state)
 {
     (void)state;
@@ -398,6 +448,7 @@ int main(void)
         cmocka_unit_test(groups_keep_their_timers_and_an_end_that_was_told_makes_no_group),
         cmocka_unit_test(a_record_that_cannot_be_read_is_left_out_and_one_of_a_newer_version_passed_over),
         cmocka_unit_test(of_a_damaged_snapshot_what_is_whole_is_taken_and_the_file_is_kept),
+        cmocka_unit_test(what_a_changed_snapshot_has_gives_way_to_the_first_other_copy),
         cmocka_unit_test(a_damaged_snapshot_on_a_full_disk_does_not_end_the_start),
         cmocka_unit_test(a_damaged_snapshot_of_alerts_is_left_out),
         cmocka_unit_test(a_silence_that_does_not_compile_is_told_of),
