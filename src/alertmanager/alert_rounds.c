@@ -97,7 +97,9 @@ static void send_card(struct alert_thread *t, bool leaving)
     mesh_thread_status(t->mesh, &a, &cluster);
     const struct api_node n = self(t, &cluster);
     if (cluster.peers_count > 1) {
-        node_card_write(&card, &n, wire_time_to_ms(clock_machine()), leaving);
+        wall_ms now = wire_time_to_ms(clock_machine());
+        bool agreed = t->clock_compared && mono_before(loop_now(t->loop), t->clock_holds) && llabs(clock_agreed_ms() - now) < CLOCK_DIFFERS_MS;
+        node_card_write(&card, &n, now, agreed, leaving);
         mesh_thread_broadcast(t->mesh, STR(NODE_CARDS_MESH_KEY), buf_view(&card), false);
     }
     buf_deinit(&card);
@@ -113,12 +115,15 @@ void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q)
 
 /* ---- clocks ---- */
 
-/* What most agreed on holds when others fall silent, or when two are left of whom one has jumped; but not for ever. */
+/* What most agreed on holds when others fall silent, or when two are left of whom one has jumped; but not for ever. Who has just
+ * started, and finds no majority, takes it from one who remembers it. */
 void alert_rounds_clock(struct alert_thread *t)
 {
     mono_ms now = loop_now(t->loop);
     wall_ms at_zero;
-    if (node_cards_clock(t->cards, now, wire_time_to_ms(clock_machine()), CLOCK_DIFFERS_MS, &at_zero)) {
+    if (node_cards_clock(t->cards, now, wire_time_to_ms(clock_machine()), CLOCK_DIFFERS_MS, &at_zero) ||
+        (!t->clock_compared && node_cards_agreed_clock(t->cards, now, &at_zero))) {
+        t->clock_compared = true;
         t->clock_holds = mono_add(now, CLOCK_HOLDS_MS);
         clock_agree(at_zero);
     } else if (mono_before(t->clock_holds, now)) {

@@ -44,6 +44,7 @@ struct alert_thread {
     struct loop_timer round_timer, soon_timer; /* alert_rounds.c */
     struct node_cards *cards;
     mono_ms clock_holds;  /* until when the time that most replicas last agreed on does */
+    bool clock_compared;  /* there has been such a time; before, it is this machine's at the start that holds */
     int64_t clock_off_ms; /* that the log knows of */
     uint64_t config_hash;
     bool leads;  /* the first of its kind in the member list */

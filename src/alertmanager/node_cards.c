@@ -1,5 +1,5 @@
 /* A card on the wire: a version (1), then as varints config, silences, silences_count, alerts_count, clock (zigzag), leaving, then name,
- * address, version and trouble, each with its length. */
+ * address, version and trouble, each with its length, then a byte 1 if its clock is the agreed one. */
 #include "alertmanager/node_cards.h"
 
 #include "base/mem.h"
@@ -18,7 +18,7 @@ struct card {
     struct buf texts;
     struct api_node n; /* its texts in `texts` */
     mono_ms heard;
-    bool has_clock;
+    bool has_clock, agreed;
     wall_ms clock;     /* its wall time when our monotonic clock was 0 */
     wall_ms clock_new; /* by the last cards, which may have lain about */
     mono_ms new_since;
@@ -37,7 +37,7 @@ static void put_text(struct buf *out, struct str s)
     buf_str(out, s);
 }
 
-void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool leaving)
+void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool agreed, bool leaving)
 {
     const uint64_t numbers[] = { CARD_VERSION, n->config, n->silences, n->silences_count, n->alerts_count, zigzag_encode(now), leaving };
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
@@ -46,6 +46,8 @@ void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, boo
     put_text(out, n->address);
     put_text(out, n->version);
     put_text(out, n->trouble);
+    if (agreed)
+        buf_byte(out, 1);
 }
 
 static bool take_text(struct str *s, struct str *text)
@@ -53,7 +55,7 @@ static bool take_text(struct str *s, struct str *text)
     return uvarint_take_str(s, text) && text->n <= TEXT_MAX;
 }
 
-static bool read_card(struct str s, struct api_node *n, wall_ms *clock, bool *leaving)
+static bool read_card(struct str s, struct api_node *n, wall_ms *clock, bool *agreed, bool *leaving)
 {
     uint64_t v[7];
     *n = (struct api_node){ .tocsin = true };
@@ -68,8 +70,10 @@ static bool read_card(struct str s, struct api_node *n, wall_ms *clock, bool *le
     *leaving = v[6] != 0;
     if (*clock < 0 || *clock / 1000 >= PB_TIME_UPDATED_MAX)
         return false;
-    return v[0] == CARD_VERSION && take_text(&s, &n->name) && take_text(&s, &n->address) &&
-           take_text(&s, &n->version) && take_text(&s, &n->trouble) && n->name.n;
+    bool ok = v[0] == CARD_VERSION && take_text(&s, &n->name) && take_text(&s, &n->address) &&
+              take_text(&s, &n->version) && take_text(&s, &n->trouble) && n->name.n;
+    *agreed = s.n && s.p[0] == 1;
+    return ok;
 }
 
 struct node_cards *node_cards_new(int64_t missing_ms)
@@ -154,8 +158,8 @@ void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str
 {
     struct api_node n;
     wall_ms clock;
-    bool leaving;
-    if (!read_card(text, &n, &clock, &leaving))
+    bool agreed, leaving;
+    if (!read_card(text, &n, &clock, &agreed, &leaving))
         return;
     size_t i = find(c, n.name);
     if (leaving) {
@@ -174,6 +178,7 @@ void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str
     keep(c->v[i], n);
     c->v[i]->heard = now;
     read_clock(c, c->v[i], clock - now.ms, wall - now.ms);
+    c->v[i]->agreed = agreed && is_same(c->v[i]->clock, clock - now.ms);
 }
 
 static int by_value(const void *a, const void *b)
@@ -182,13 +187,18 @@ static int by_value(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
+static bool has_say(const struct card *card, mono_ms now)
+{
+    return card->has_clock && now.ms - card->heard.ms < CLOCK_AGE_MS;
+}
+
 bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int64_t apart_ms, wall_ms *at_zero)
 {
     wall_ms *v = mem_alloc_array(c->n + 1, sizeof *v);
     size_t n = 0, same = 0;
     v[n++] = wall - now.ms;
     for (size_t i = 0; i < c->n; i++)
-        if (c->v[i]->has_clock && now.ms - c->v[i]->heard.ms < CLOCK_AGE_MS)
+        if (has_say(c->v[i], now))
             v[n++] = c->v[i]->clock;
     qsort(v, n, sizeof *v, by_value);
     *at_zero = v[n / 2]; /* of a majority, if there is one */
@@ -196,6 +206,17 @@ bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int
         same += v[i] - *at_zero < apart_ms && *at_zero - v[i] < apart_ms;
     mem_free(v);
     return n > 1 && same > n / 2;
+}
+
+bool node_cards_agreed_clock(const struct node_cards *c, mono_ms now, wall_ms *at_zero)
+{
+    for (size_t i = 0; i < c->n; i++) {
+        if (c->v[i]->agreed && has_say(c->v[i], now)) {
+            *at_zero = c->v[i]->clock;
+            return true;
+        }
+    }
+    return false;
 }
 
 static int by_name(const void *a, const void *b)

@@ -15,8 +15,9 @@
 #define NODE_CARD_SOON_MS   200
 #define NODE_CARDS_MAX      1024
 
-/* The card of `n`: all but what a reader finds out. leaving: it will not be missed. */
-void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool leaving);
+/* The card of `n`: all but what a reader finds out. agreed: `now` is the time that most replicas had when they last compared.
+ * leaving: it will not be missed. */
+void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, bool agreed, bool leaving);
 
 struct node_cards;
 struct node_cards *node_cards_new(int64_t missing_ms); /* who is missing for longer is forgotten */
@@ -29,5 +30,7 @@ void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now, const s
 
 /* Clocks, as the wall time that they showed when `now` was 0. True: most replicas, this one included, have the same, up to apart_ms. */
 MUST_CHECK bool node_cards_clock(const struct node_cards *c, mono_ms now, wall_ms wall, int64_t apart_ms, wall_ms *at_zero);
+/* For one who came too late for that. True: another has the clock that most had. */
+MUST_CHECK bool node_cards_agreed_clock(const struct node_cards *c, mono_ms now, wall_ms *at_zero);
 
 #endif

@@ -5,6 +5,7 @@ import random
 import signal
 import socket
 import ssl
+import struct
 import subprocess
 from collections import Counter
 
@@ -17,6 +18,20 @@ receivers:
 - name: hook
   webhook_configs: [{{url: "{url}", send_resolved: true}}]
 """
+
+
+class Clock:
+    """For a process that is started with `env`."""
+
+    def __init__(self):
+        folder = scratch()
+        self.env = {"LD_PRELOAD": f"{folder}/skewed_clock.so", "SKEW_FILE": f"{folder}/skew"}
+        subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", self.env["LD_PRELOAD"], f"{ROOT}/tests/e2e/preload/skewed_clock.c"], check=True)
+        self.skew(0)
+
+    def skew(self, seconds):
+        with open(os.open(self.env["SKEW_FILE"], os.O_WRONLY | os.O_CREAT), "wb") as f:  # in place: it is mapped
+            f.write(struct.pack("q", seconds))
 
 
 class Node(Server):

@@ -140,6 +140,33 @@ def a_damaged_snapshot_costs_what_is_damaged():
     assert again.stop() == 0
 
 
-main([a_damaged_snapshot_costs_what_is_damaged, a_group_wait_goes_on_after_kill_9, a_sender_that_died_lets_its_alerts_resolve, a_name_that_does_not_resolve_delays_nobody_else,
+def a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
+    c = Cluster("tocsin", "tocsin")
+    node = c.nodes[0]
+    post_silence(node.port, silence({"tag": "quiet"}))
+    wait_for("the other has it", c.nodes[1].silences, 10)
+    assert node.stop() == 0
+    with open(os.path.join(node.storage, "silences"), "r+b") as f:
+        changed = f.read().replace(b"quiet", b"quieT")
+        os.pwrite(f.fileno(), changed, 0)
+    node.restart()
+    c.wait_whole()
+    for n in c.nodes:
+        wait_for(f"{n.name} has it as it was", lambda n=n: get_json(n.port, "/api/v2/silences")[0]["matchers"][0]["value"] == "quiet", 10)
+    assert "A snapshot is not as tocsin wrote it" in node.output()
+
+
+def who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
+    c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
+    for node in c.nodes[1:]:
+        assert node.stop() == 0
+    clock.skew(-40)
+    node.restart(env=clock.env)
+    wait_for("it knows the time", lambda: 39 < samples(node.port)["tocsin_clock_off_seconds"] < 41, 20, 0.1)
+    assert samples(c.nodes[0].port)["tocsin_clock_off_seconds"] == 0
+
+
+main([a_changed_letter_in_a_snapshot_is_put_right_by_the_others, who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had,
+      a_damaged_snapshot_costs_what_is_damaged, a_group_wait_goes_on_after_kill_9, a_sender_that_died_lets_its_alerts_resolve, a_name_that_does_not_resolve_delays_nobody_else,
       a_lost_directory_is_filled_by_the_others, with_different_configurations_each_notifies, a_folder_has_one_process,
       a_folder_that_cannot_be_written_ends_the_start_in_one_line, who_comes_back_hears_what_ended_long_ago])

@@ -59,6 +59,9 @@ static void hear_cards(struct str bytes)
         bytes = str_from(bytes, 1 + n);
         now.ms++;
     }
+    wall_ms at_zero;
+    if (node_cards_agreed_clock(c, now, &at_zero) && at_zero + now.ms < 0)
+        abort();
     struct api_ask q = { 0 };
     node_cards_list(c, &a, now, &nobody, &self, &q);
     if (q.nodes_count == 0 || q.nodes_count > NODE_CARDS_MAX + 1)

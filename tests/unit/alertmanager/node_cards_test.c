@@ -15,6 +15,7 @@ struct world {
     struct api_peer peers[3];
     struct api_cluster members;
     mono_ms now;
+    bool agreed; /* in the cards that are heard */
 };
 
 static void begin(struct world *w)
@@ -36,7 +37,7 @@ static void hear(struct world *w, struct str name, struct str address, wall_ms c
     struct buf card = { 0 };
     const struct api_node n = { .name = name, .address = address, .version = STR("1"), .config = 7, .silences = 8, .silences_count = 9,
                                 .alerts_count = 10 };
-    node_card_write(&card, &n, clock, leaving);
+    node_card_write(&card, &n, clock, w->agreed, leaving);
     node_cards_hear(w->cards, w->now, 50000, buf_view(&card));
     buf_deinit(&card);
 }
@@ -106,6 +107,25 @@ static void time_is_what_most_clocks_say(void **state)
     assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
     w.now.ms += 61000; /* who is silent has no say */
     assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
+    end(&w);
+}
+
+static void one_who_remembers_what_most_said_tells_it(void **state)
+{
+    struct world w;
+    wall_ms at_zero;
+    (void)state;
+    begin(&w);
+    hear(&w, STR("b"), STR("2:2"), 90000, false);
+    assert_false(node_cards_agreed_clock(w.cards, w.now, &at_zero));
+    w.agreed = true;
+    hear(&w, STR("b"), STR("2:2"), 70000, false); /* not of the clock that it is believed to have */
+    assert_false(node_cards_agreed_clock(w.cards, w.now, &at_zero));
+    hear(&w, STR("b"), STR("2:2"), 90000, false);
+    assert_true(node_cards_agreed_clock(w.cards, w.now, &at_zero));
+    assert_int_equal(at_zero + w.now.ms, 90000);
+    w.now.ms += 61000;
+    assert_false(node_cards_agreed_clock(w.cards, w.now, &at_zero));
     end(&w);
 }
 
@@ -186,6 +206,7 @@ int main(void)
         cmocka_unit_test(who_falls_silent_is_missed_unless_it_said_good_bye),
         cmocka_unit_test(time_is_what_most_clocks_say),
         cmocka_unit_test(first_cards_that_are_read_after_a_pause_tell_no_other_time),
+        cmocka_unit_test(one_who_remembers_what_most_said_tells_it),
         cmocka_unit_test(an_impossible_clock_has_no_say),
         cmocka_unit_test(who_comes_back_under_another_name_is_not_missed_under_the_old_one),
         cmocka_unit_test(alone_it_lists_itself),
