@@ -6,8 +6,8 @@ import argparse
 import collections
 import contextlib
 import itertools
+import math
 import re
-import struct
 
 from net_cluster_lib import *
 from net_lib import Resolver, Tmpfs
@@ -31,7 +31,7 @@ scrape_configs: {jobs}
 """
 
 Alert = collections.namedtuple("Alert", "name begin end tag")
-Page = collections.namedtuple("Page", "at name status node")
+Page = collections.namedtuple("Page", "at name status node seen_by")  # seen_by: whose rule it is of, if any
 Fault = collections.namedtuple("Fault", "kind node begin end skew", defaults=[0])
 
 
@@ -66,16 +66,12 @@ class Replica(NetNode):
     """With a disk and a clock of its own. It finds its peers and the receiver by their names. Two come back under their old names, one as another."""
 
     def __init__(self, world, index, disk, resolv, flags):
-        self.disk, self.store, self.skew_file = disk, disk.path + "/store", write_file("skew", "\0" * 8)
+        self.disk, self.store, self.clock = disk, disk.path + "/store", Clock()
         flags = [f"--storage.tsdb.path={self.store}", f"--web.external-url=http://n{index}", *flags] + [f"--cluster.peer-name=n{index}"] * (index < 2)
         super().__init__(world, index, [f"n{i}.test:{PORT}" for i in range(3) if i != index], resolv, flags)
 
     def begin(self, wait=True, **_):
-        super().begin(storage=self.disk.path, env={"REPLICA": str(self.index), "LD_PRELOAD": self.cluster.preload, "SKEW_FILE": self.skew_file})
-
-    def skew(self, seconds):
-        with open(self.skew_file, "r+b") as f:
-            f.write(struct.pack("q", seconds))
+        super().begin(storage=self.disk.path, env={"REPLICA": str(self.index), **self.clock.env})
 
     def queue(self, verb, *how):
         """Of what it sends; whether the kernel has such a one."""
@@ -114,8 +110,6 @@ class World(NetCluster):
         super().__init__(3, start=False, receiver=Receiver, interval=f"{GROUP_INTERVAL}s")
         disks, here = [afterwards.enter_context(Tmpfs("48m")) for _ in self.nodes], f"{NET}.1"
         afterwards.callback(self.end)
-        self.preload = os.path.join(scratch(), "skewed_clock.so")
-        subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", self.preload, f"{ROOT}/tests/e2e/preload/skewed_clock.c"], check=True)
         Resolver(here, {"pager.test": [here], **{f"n{n.index}.test": [n.host] for n in self.nodes}}.get)
         self.bucket, self.targets = S3(here), Targets(here)
         self.config = self.config.replace(here, "pager.test") + self.targets.config
@@ -287,9 +281,9 @@ class Trouble:
         node.disk.empty()
 
     def clock(self, node, fault):
-        node.skew(fault.skew)
+        node.clock.skew(fault.skew)
         yield
-        node.skew(0)
+        node.clock.skew(0)
 
     def proxy(self, node, _):
         self.world.sink.out_of_reach.add(node.index)
@@ -336,18 +330,38 @@ class Receiver(Sink):
         if sender in self.out_of_reach:
             time.sleep(2)
             return 504
-        self.told.append(Page(time.time(), message["groupLabels"]["alertname"], message["status"], sender))
+        rule = re.match(r"http://n(\d)/", message["alerts"][0]["generatorURL"])
+        self.told.append(Page(time.time(), message["groupLabels"]["alertname"], message["status"], sender, rule and int(rule[1])))
         return 200
 
 
 def why_twice(trouble, pages, first, second):
-    """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; else all that
-    was wrong."""
+    """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; or the second
+    is of an outage of its own: behind its thin line, that replica could not scrape. Else all that was wrong."""
     if any(f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end for f in trouble.faults):
         return [HALTED]
     senders = {p.node for p in pages if first.at <= p.at <= second.at}
     kinds = trouble.around(first.at, second.at, senders)
+    if second.seen_by is not None and "delay" in trouble.around(first.at, second.at, {second.seen_by}):
+        kinds.append("delay")
     return next(([k] for k in PARTITIONS if k in kinds), ["no partition", *trouble.around(first.at - SOON, second.at)])
+
+
+def stands(pages, at):
+    """Is "firing" the last word before that time?"""
+    return next((p.status == "firing" for p in reversed(pages) if p.at < at), False)
+
+
+def what_is_missed(a, pages, again):
+    """Of an alert that does not fire again before `again`. A page may stand from before it began: a replica could not scrape."""
+    last_due = a.end - TOLD_WITHIN
+    firing = [p.at for p in pages if p.status == "firing" and a.begin <= p.at < again]
+    if not firing and not stands(pages, a.begin):
+        return "firing"
+    if stands(pages, again) and (again == math.inf or not any(p.status == "resolved" and a.end <= p.at < again for p in pages)):
+        return "resolved"
+    taken_back = [p.at for p in pages if p.status == "resolved" and a.begin <= p.at < last_due]
+    return "firing again" if taken_back and max(firing, default=0) < taken_back[-1] else None
 
 
 def judge(load, trouble, told):
@@ -358,20 +372,21 @@ def judge(load, trouble, told):
     out = {"alerts": 0, "of these by rules": len(trouble.outages), "notifications": len(told),
            "missed": [], "doubled": [], "resolved too early": [], "told though silenced": [], "latest first page, s": 0.0}
     for a in load.alerts + trouble.outages:
-        again = min((o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin), default=float("inf"))
+        again = min((o.begin for o in trouble.outages if o.name == a.name and o.begin > a.begin), default=math.inf)
         firing, resolved = ([p for p in by_alert[a.name] if p.status == status and a.begin <= p.at < again] for status in ("firing", "resolved"))
         if a.tag:
             if firing:
                 out["told though silenced"].append((a.name, trouble.around(a.begin - SOON, firing[0].at)))
             continue
         out["alerts"] += 1
-        if not firing or not resolved:
-            out["missed"].append((a.name, "firing" if not firing else "resolved", round(a.end - a.begin), trouble.around(a.begin, a.end + SOON)))
+        if missed := what_is_missed(a, by_alert[a.name], again):
+            out["missed"].append((a.name, missed, round(a.end - a.begin), trouble.around(a.begin, a.end + SOON)))
             continue
-        out["latest first page, s"] = max(out["latest first page, s"], round(firing[0].at - a.begin, 1))
+        if not stands(by_alert[a.name], a.begin):
+            out["latest first page, s"] = max(out["latest first page, s"], round(firing[0].at - a.begin, 1))
         for pages in (firing, resolved):
             out["doubled"] += [(a.name, why_twice(trouble, by_alert[a.name], *pair)) for pair in itertools.pairwise(pages)]
-        if resolved[0].at < a.end:
+        if resolved and resolved[0].at < a.end:
             out["resolved too early"].append((a.name, trouble.around(a.begin, resolved[0].at)))
     return out
 
@@ -404,9 +419,10 @@ def play(seconds, seed, kinds):
         time.sleep(max(0.0, last - time.time()) + 2 * world.peer_timeout + GROUP_INTERVAL + SOON)
         load.ending = True
         result = judge(load, trouble, world.sink.told)
-        kept = [node.silences() for node in world.nodes]
+        kept = [{s["id"]: s["matchers"] for s in node.ask("GET", "/api/v2/silences") if s["status"]["state"] == "active"} for node in world.nodes]
         result["silences"] = len(load.silences)
-        result["silences lost"] = [tag for tag, (_, sid) in load.silences.items() if not all(sid in k for k in kept)]
+        result["silences lost"] = [tag for tag, (_, sid) in load.silences.items()
+                                   if not all([(m["name"], m["value"], m["isEqual"]) for m in k.get(sid, [])] == [("tag", tag, True)] for k in kept)]
         for node in world.nodes:
             load.look_for_samples(node)
         result["samples"] = load.samples_checked
