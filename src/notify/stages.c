@@ -186,6 +186,16 @@ static const uint64_t *sorted_copy(struct arena *a, const uint64_t *v, size_t n)
     return copy;
 }
 
+/* With its hashes ascending; *entry is zero if nothing is logged. */
+static bool read_entry(struct stage_call *c, const struct run *r, struct nflog_entry *entry)
+{
+    *entry = (struct nflog_entry){ .timestamp = WIRE_TIME_ZERO };
+    bool has_entry = nflog_query(c->nt->log, &c->nt->scratch, r->key, entry);
+    entry->firing = sorted_copy(&c->nt->scratch, entry->firing, entry->firing_count);
+    entry->resolved = sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count);
+    return has_entry;
+}
+
 static enum alert_state state_seen(const struct run *r, size_t i)
 {
     return r->states ? (enum alert_state)r->states[i] : r->flush->alerts[i].state;
@@ -285,10 +295,8 @@ static enum notify_reason compare(struct stage_call *c, const struct run *r, boo
         .resolved = l->resolved, .resolved_count = l->resolved_count,
         .held = l->held, .held_count = l->held_count,
         .has_entry = has_entry,
-        .entry_firing = sorted_copy(&c->nt->scratch, entry->firing, entry->firing_count),
-        .entry_firing_count = entry->firing_count,
-        .entry_resolved = sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count),
-        .entry_resolved_count = entry->resolved_count,
+        .entry_firing = entry->firing, .entry_firing_count = entry->firing_count,
+        .entry_resolved = entry->resolved, .entry_resolved_count = entry->resolved_count,
         .entry_timestamp = entry->timestamp,
         .entry_is_later = wire_time_cmp(entry->timestamp, f->taken) > 0,
         .send_resolved = r->integration->send_resolved,
@@ -302,9 +310,9 @@ static enum notify_reason compare(struct stage_call *c, const struct run *r, boo
 bool notify_is_said(struct stage_call *c, struct run *r)
 {
     ASSERT(r->attempt); /* of any other run decide() says it, which looks again */
-    struct nflog_entry entry = { .timestamp = WIRE_TIME_ZERO };
+    struct nflog_entry entry;
     r->undecided = false;
-    return nflog_query(c->nt->log, &c->nt->scratch, r->key, &entry) && compare(c, r, true, &entry) == NOTIFY_REASON_NONE;
+    return read_entry(c, r, &entry) && compare(c, r, true, &entry) == NOTIFY_REASON_NONE;
 }
 
 /* An alert is held since nobody listened when it ran out. A peer that told its end afterwards did listen. */
@@ -320,13 +328,12 @@ static void mind_what_ended(struct stage_call *c, struct run *r, const struct to
     }
 }
 
-/* What the log says now; *entry is zero if nothing is logged. */
+/* What the log says now. */
 static enum notify_reason decide(struct stage_call *c, struct run *r, struct nflog_entry *entry)
 {
     const struct notify_flush *f = r->flush;
     ASSERT(r->begun && !r->attempt); /* what is in flight is logged as it was seen */
-    *entry = (struct nflog_entry){ .timestamp = WIRE_TIME_ZERO };
-    bool has_entry = nflog_query(c->nt->log, &c->nt->scratch, r->key, entry);
+    bool has_entry = read_entry(c, r, entry);
     /* A peer has said something since we looked: what we saw may be older than that, and would take it back. Once per entry,
      * also if its writer's clock is ahead of ours. */
     bool overtaken = has_entry && wire_time_cmp(entry->timestamp, r->hashes->taken) > 0 &&
@@ -334,8 +341,7 @@ static enum notify_reason decide(struct stage_call *c, struct run *r, struct nfl
     if (overtaken)
         r->looked_for = entry->timestamp;
     mute_again(c, r);
-    const struct told_ends told = { entry->timestamp, sorted_copy(&c->nt->scratch, entry->resolved, entry->resolved_count),
-                                    entry->resolved_count };
+    const struct told_ends told = { entry->timestamp, entry->resolved, entry->resolved_count };
     mind_what_ended(c, r, &told);
     if (overtaken || r->look || f->left < r->left || any_fires_again(c, r))
         look_again(c, r, &told, overtaken || r->look);
