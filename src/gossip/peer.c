@@ -1,7 +1,7 @@
 /* Alertmanager's peer layer (alertmanager cluster/cluster.go).
  *
  *   RESOLVING --all names answered, or resolve timeout--> JOINING --all first joins answered--> RUNNING --stop--> STOPPED
- *       | a name stayed empty: fatal                                  reconnect, refresh, settle run here
+ *       | a name stayed empty: fatal                      settling may begin                   it ends; reconnect, refresh
  *
  * L1  members is sorted by name, without duplicates; position is the own name's index in it, or 0 while it is not there.
  * L2  failed holds each address at most once, and none at which a member lives.
@@ -371,6 +371,17 @@ static void join_name(struct peer *p, enum join_kind kind, const struct target *
     }
 }
 
+/* With the first join that succeeds, not after the last: that to a machine which is gone takes ten seconds, and no page leaves
+ * until settling has ended. */
+static void begin_settling(struct peer *p)
+{
+    if (mono_before(p->settle_next, MONO_NEVER))
+        return;
+    p->settle_start = p->now;
+    p->settle_next = mono_add(p->now, SETTLE_INTERVALS * p->config.gossip_interval_ms);
+    p->settle_end = mono_add(p->now, p->config.settle_timeout_ms);
+}
+
 static void run(struct peer *p)
 {
     ASSERT(p->phase == PEER_JOINING && p->joins_count == 0);
@@ -381,9 +392,7 @@ static void run(struct peer *p)
         p->forget_next = mono_add(p->now, FORGET_EVERY_MS);
     if (p->config.refresh_interval_ms > 0)
         p->refresh_next = mono_add(p->now, p->config.refresh_interval_ms);
-    p->settle_start = p->now;
-    p->settle_next = mono_add(p->now, SETTLE_INTERVALS * p->config.gossip_interval_ms);
-    p->settle_end = mono_add(p->now, p->config.settle_timeout_ms);
+    begin_settling(p);
     add(p, PEER_STARTED);
     say(p, PEER_LOG, LOG_INFO, "Waiting for gossip to settle...");
 }
@@ -405,6 +414,8 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
     case JOIN_FIRST:
         if (!ok)
             say(p, PEER_LOG, LOG_WARN, "failed to join cluster %s: %.*s", text, STR_ARG(why));
+        else
+            begin_settling(p);
         if (p->phase == PEER_JOINING && p->joins_count == 0)
             run(p);
         break;
@@ -560,13 +571,14 @@ static void be_ready(struct peer *p, const char *how)
 
 static void settle(struct peer *p)
 {
-    if (!mono_before(p->now, p->settle_end)) {
+    bool joined = p->phase == PEER_RUNNING;
+    if (joined && !mono_before(p->now, p->settle_end)) {
         be_ready(p, "gossip not settled but continuing anyway");
         return;
     }
     if (!due(p, &p->settle_next, SETTLE_INTERVALS * p->config.gossip_interval_ms))
         return;
-    if (p->settle_okay >= SETTLE_OKAY) {
+    if (joined && p->settle_okay >= SETTLE_OKAY) {
         be_ready(p, "gossip settled; proceeding");
         return;
     }
@@ -585,6 +597,8 @@ static void run_tasks(struct peer *p)
                     resolve(p, &p->targets[i]);
         }
     }
+    if (p->phase == PEER_JOINING)
+        settle(p);
     if (p->phase != PEER_RUNNING)
         return;
     if (due(p, &p->reconnect_next, p->config.reconnect_interval_ms))
@@ -658,6 +672,8 @@ mono_ms peer_deadline(const struct peer *p)
         next = mono_min(next, p->ghosts[i].until);
     if (p->phase == PEER_RESOLVING)
         next = mono_min(next, mono_min(p->retry_at, mono_add(p->started_at, p->config.resolve_timeout_ms)));
+    if (p->phase == PEER_JOINING)
+        next = mono_min(next, p->settle_next);
     if (p->phase != PEER_RUNNING)
         return next;
     next = mono_min(next, mono_min(mono_min(p->reconnect_next, p->forget_next), p->refresh_next));

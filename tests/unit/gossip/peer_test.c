@@ -162,6 +162,28 @@ static void settling_ends_with_its_timeout(void **state)
     assert_int_equal(pass(2000, PEER_READY), 1); /* 60 s */
 }
 
+static void settling_begins_with_the_first_join_and_ends_after_the_last(void **state)
+{
+    static const char *const peers[] = { "am.example:9094" };
+    static const struct {
+        bool first_ok;
+        int64_t last_ms, then_ms;
+    } cases[] = { { true, 7000, 3000 }, { true, 11000, 1000 }, { true, 61000, 0 }, { false, 7000, 10000 } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        if (i)
+            stop(state);
+        begin(peers, 1);
+        resolved(first(PEER_RESOLVE)->tag, true, 2, 2u, 3u);
+        uint64_t tag = first(PEER_JOIN)->tag;
+        join_result(tag, cases[i].first_ok);
+        assert_int_equal(pass(cases[i].last_ms, PEER_READY), 0);
+        join_result(tag + 1, false);
+        assert_int_equal(count(PEER_READY), cases[i].then_ms == 0);
+        assert_int_equal(pass(cases[i].then_ms - 1, PEER_READY), 0);
+        assert_int_equal(pass(1, PEER_READY), cases[i].then_ms != 0);
+    }
+}
+
 static void who_is_missing_is_told_once_and_so_is_the_return(void **state)
 {
     (void)state;
@@ -690,6 +712,7 @@ int main(void)
         T(without_peers_it_starts_at_once_and_settles_after_ten_seconds),
         T(a_change_of_members_starts_the_count_again),
         T(settling_ends_with_its_timeout),
+        T(settling_begins_with_the_first_join_and_ends_after_the_last),
         T(who_is_missing_is_told_once_and_so_is_the_return),
         T(names_are_looked_up_and_every_address_is_joined),
         T(what_cannot_be_looked_up_is_joined_by_name),
