@@ -332,7 +332,7 @@ static void run_cancelled(struct stage_call *c, struct run *r)
 
 /* An attempt in flight: others may have the turn when it takes too long, and when one of them has said all, it ends: it may
  * still be waiting for a name or a connection. A request that has left cannot be called back, and may arrive after later news. So it
- * is answered and logged like any other: then that news is told again. */
+ * is answered and logged like any other. */
 static void attempt_step(struct stage_call *c, struct run *r)
 {
     ASSERT(r->stage == AT_SEND && r->n);

@@ -14,6 +14,9 @@
 /* Alerts put into a notification at a time: about half a millisecond. The decision is made again in between. */
 static const size_t BUILD_SLICE = 8192;
 
+/* Logged as all that fires, it differs from whatever a group has: the next flush of any replica tells it, an Alertmanager's too. */
+static const uint64_t NO_ALERT = 0;
+
 enum { SILENCES_TOLD_MAX = 16 }; /* of one alert, to the recorder of events */
 enum { SILENCES_AGE_MS = 1000 }; /* a run that has waited for longer looks at the silences again */
 
@@ -510,6 +513,18 @@ static enum stage_result stage_send(struct stage_call *c, struct run *r)
     return STAGE_WAIT; /* for notifier_result() */
 }
 
+/* A peer has told something else while the request was on its way. Nobody knows which of the two the receiver took last. */
+static bool has_crossed(struct stage_call *c, const struct run *r)
+{
+    const struct hash_lists *l = r->hashes;
+    struct nflog_entry entry;
+    if (wire_time_cmp(notify_entry_time(c->nt, r->key), r->n_entry) == 0 || !read_entry(c, r, &entry))
+        return false;
+    return entry.firing_count != l->log_firing_count ||
+           (entry.firing_count &&
+            memcmp(entry.firing, sorted_copy(&c->nt->scratch, l->log_firing, l->log_firing_count), entry.firing_count * sizeof *entry.firing) != 0);
+}
+
 static enum stage_result stage_record(struct stage_call *c, struct run *r)
 {
     struct notify_flush *f = r->flush;
@@ -525,6 +540,11 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
         .resolved = r->hashes->log_resolved, .resolved_count = r->hashes->resolved_count,
         .data = r->data, .data_count = r->data_count,
     };
+    if (has_crossed(c, r)) {
+        entry.firing = &NO_ALERT;
+        entry.firing_count = 1;
+        entry.resolved_count = 0;
+    }
     buf_reset(&c->nt->text);
     nflog_log(c->nt->log, said, &entry, f->repeat_interval_ms, &c->nt->text);
     if (c->nt->text.n) {

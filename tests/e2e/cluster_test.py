@@ -140,6 +140,19 @@ def an_end_that_arrives_after_the_next_start_is_not_the_last_word():
         wait_for(f"{kind}: it is put right", lambda: taken[:5] == ["firing", "resolved", "firing", "resolved", "firing"], 15, 0.1)
 
 
+def a_late_answer_does_not_hide_the_next_start():
+    """The receiver takes all in order, but answers the first late: after another replica has told the end, as the alert fires anew."""
+    answers = threading.Event()
+    c = Cluster("tocsin", "tocsin", sink=Sink(answer=lambda n, *_: 200 if n or answers.wait(30) else 500), peer_timeout=1, wait="2s", interval="1s")
+    c.fire(["page"])
+    wait_for("it is taken over", lambda: c.heard()["page"] == 2, 15, 0.05)
+    c.fire(["page"], ends=time.time())
+    wait_for("its end is known to both", lambda: any(samples(n.port)["alertmanager_nflog_gossip_messages_propagated_total"] >= 2 for n in c.nodes), 15, 0.05)
+    c.fire(["page"])
+    answers.set()
+    wait_for("it is paged", lambda: c.sink.bodies()[-1]["status"] == "firing", 15, 0.1)
+
+
 def silences_and_notifications_cross_a_mixed_cluster():
     c = Cluster("am", "am", "tocsin")
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
@@ -198,7 +211,8 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
 main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
       a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
       a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
-      a_receiver_that_recovers_hears_each_group_once_without_the_first_replica, an_end_that_arrives_after_the_next_start_is_not_the_last_word,
+      a_receiver_that_recovers_hears_each_group_once_without_the_first_replica,
+      an_end_that_arrives_after_the_next_start_is_not_the_last_word, a_late_answer_does_not_hide_the_next_start,
       two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn, silences_and_notifications_cross_a_mixed_cluster,
       debians_alertmanagers_and_we_agree_over_mutual_tls, a_new_certificate_is_used_without_a_restart,
       a_shared_key_encrypts_and_a_wrong_one_is_refused])

@@ -480,6 +480,7 @@ static void accept_one(struct sim *s, const struct accepted *x)
     const struct alert_world_sent *a = &s->nodes[x->node].a.sent[x->sent];
     struct group *g = group_of(s, a->group_key);
     tell(s, "is accepted:", x->node, a->group_key);
+    bool in_any_order = false;
     if (g->any) {
         const struct alert_world_sent *last = &s->nodes[g->node].a.sent[g->sent];
         bool news = !is_subset(a->firing_hashes, a->firing_count, last->firing_hashes, last->firing_count) ||
@@ -498,9 +499,11 @@ static void accept_one(struct sim *s, const struct accepted *x)
                              (long long)a->at_ms, g->node, (long long)last->at_ms);
             fail(s, "twice", str_of(text, (size_t)n < sizeof text ? (size_t)n : sizeof text - 1));
         }
+        bool same = a->firing_count == last->firing_count && is_subset(a->firing_hashes, a->firing_count, last->firing_hashes, last->firing_count);
+        in_any_order = !same && crossed;
     }
     g->any = true;
-    g->unknown = a->cancelled || !awake(s, x->node); /* nobody hears of it */
+    g->unknown = a->cancelled || !awake(s, x->node) || in_any_order; /* nobody hears of it, or knows which came last */
     g->node = x->node;
     g->sent = x->sent;
     g->accepted_ms = now_ms(s);

@@ -966,6 +966,26 @@ static void attempt_that_hangs_is_called_off_when_a_peer_has_said_it(void **stat
     end(&w);
 }
 
+static void success_that_crossed_another_message_is_told_again(void **state)
+{
+    (void)state;
+    for (size_t n = 1; n <= 2; n++) { /* the peer tells of the first alert */
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
+        flush_with(&w, v, n, NULL, NULL);
+        advance(&w, 1000);
+        log_for_a_peer(&w);
+        advance(&w, 1000);
+        answer(&w, 0, SEND_DONE, "");
+        assert_int_equal(outcome(&w), 1);
+        flush_with(&w, v, n, NULL, NULL);
+        assert_int_equal(w.attempts_count, n);
+        end(&w);
+    }
+}
+
 /* It may be waiting for a name or a connection, and would say the same again when it has them. */
 static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void **state)
 {
@@ -2945,6 +2965,7 @@ int main(void)
         cmocka_unit_test(stranger_is_not_answered),
         cmocka_unit_test(entry_from_a_peer_ends_the_wait),
         cmocka_unit_test(attempt_that_hangs_is_called_off_when_a_peer_has_said_it),
+        cmocka_unit_test(success_that_crossed_another_message_is_told_again),
         cmocka_unit_test(attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure),
         cmocka_unit_test(pause_does_not_make_an_attempt_hang),
         cmocka_unit_test(who_waits_hears_of_a_silence),
