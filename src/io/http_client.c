@@ -748,7 +748,8 @@ static bool redirect(struct http_call_state *s, long status, struct str where, s
     }
     struct err why;
     if (!http_url_parse(&s->arena, where, &to, &why))
-        return err_set(err, ERR_IO, "failed to parse Location header \"%.*s\": %s", STR_ARG(where), why.text);
+        return s->call->secret_url ? err_set(err, ERR_IO, "failed to parse Location header") /* it may repeat what was asked for */
+                                   : err_set(err, ERR_IO, "failed to parse Location header \"%.*s\": %s", STR_ARG(where), why.text);
     http_url_resolve(&s->arena, &from, &to, &to);
     s->url_text = http_url_text(&s->arena, &to);
     bool downgrade = str_eq(from.scheme, STR("https")) && str_eq(to.scheme, STR("http"));

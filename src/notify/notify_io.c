@@ -177,6 +177,8 @@ static void http_done(void *arg, const struct http_result *res)
     r->work->in_call = false;
     *out = (struct send_response){ .arrived = res->arrived && res->err.code == ERR_NONE, .status = res->status,
                                    .err = res->err, .timed_out = res->timed_out && r->work->own_timeout };
+    if (res->head_status / 100 == 2 && !r->work->at.row->reads_success)
+        *out = (struct send_response){ .arrived = true, .status = res->head_status };
     out->body = arena_str(&r->arena, res->body);
     struct http_header *headers = arena_alloc_array(&r->arena, res->headers_count, sizeof *headers);
     for (size_t i = 0; i < res->headers_count; i++)

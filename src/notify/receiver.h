@@ -94,6 +94,7 @@ struct receiver_row {
     struct bind_type bind; /* the table of its configuration; bind.size is that of the struct */
     const char *name;      /* "webhook": metrics, nflog, logs */
     bool keeps_paths;      /* file names of its http_config are not taken to start at the configuration file */
+    bool reads_success;    /* it needs the body of a 2xx; for the others one that breaks off is a success */
     /* Inherits and checks; `config` is the kind's struct. The arena is the configuration's. */
     bool (*finish)(void *config, const struct receiver_defaults *global, struct arena *a, struct err *err);
     void (*use)(void *config, struct arena *a); /* after that, if a route names the receiver; may be NULL */

@@ -433,6 +433,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 const struct receiver_row jira_row = {
     .bind = RECEIVER_TYPE("jira.plain", struct jira_config, fields, .title = "jira_configs", .check = check),
     .name = "jira",
+    .reads_success = true,
     .finish = finish,
     .step = step,
 };

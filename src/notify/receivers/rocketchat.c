@@ -214,6 +214,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 const struct receiver_row rocketchat_row = {
     .bind = RECEIVER_TYPE("rocketchat.plain", struct rocketchat_config, fields, .title = "rocketchat_configs", .check = check),
     .name = "rocketchat",
+    .reads_success = true,
     .finish = finish,
     .step = step,
     .load = load,

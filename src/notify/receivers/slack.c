@@ -365,6 +365,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 const struct receiver_row slack_row = {
     .bind = RECEIVER_TYPE("config.plain", struct slack_config, fields, .title = "slack_configs", .check = check),
     .name = "slack",
+    .reads_success = true,
     .finish = finish,
     .step = step,
 };

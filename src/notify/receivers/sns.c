@@ -207,6 +207,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 const struct receiver_row sns_row = {
     .bind = RECEIVER_TYPE("sns.plain", struct sns_config, fields, .title = "sns_configs", .check = check),
     .name = "sns",
+    .reads_success = true,
     .finish = receiver_finish_http,
     .step = step,
 };

@@ -167,6 +167,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 const struct receiver_row telegram_row = {
     .bind = RECEIVER_TYPE("telegram.plain", struct telegram_config, fields, .title = "telegram_configs", .check = check),
     .name = "telegram",
+    .reads_success = true,
     .finish = finish,
     .step = step,
 };

@@ -209,6 +209,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
 const struct receiver_row wechat_row = {
     .bind = RECEIVER_TYPE("config.plain", struct wechat_config, fields, .title = "wechat_configs", .check = check),
     .name = "wechat",
+    .reads_success = true,
     .finish = finish,
     .step = step,
 };

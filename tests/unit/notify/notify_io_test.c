@@ -285,6 +285,19 @@ static void secrets_of_urls_stay_secret(void **state)
     assert_true(str_starts(str_c(w.outcomes[1].error), STR("Post \"<redacted>\": dial tcp 127.0.0.1:")));
     assert_false(str_contains(str_c(w.outcomes[1].error), STR("token-of-mine")));
     end(&w);
+    struct buf seen = { 0 };
+    listener = listen_any(&port);
+    begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/token-of-mine\n");
+    attempt(&w, 1, never);
+    int fd = take_call(&w, listener);
+    hear(&w, fd, &seen, "}\n");
+    say(fd, "HTTP/1.1 307 There\r\nLocation: http://[/token-of-mine\r\nContent-Length: 0\r\n\r\n");
+    wait_result(&w, 1);
+    assert_string_equal(w.outcomes[1].error, "Post \"<redacted>\": failed to parse Location header");
+    end(&w);
+    buf_deinit(&seen);
+    close(fd);
+    close(listener);
 }
 
 static void tokens_serve_many_attempts(void **state)
@@ -352,6 +365,28 @@ static void withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_mor
     close(listener);
 }
 
+static void success_whose_body_breaks_off_is_one_unless_the_body_is_needed(void **state)
+{
+    (void)state;
+    for (int slack = 0; slack < 2; slack++) {
+        struct world w;
+        uint16_t port;
+        int listener = listen_any(&port);
+        struct buf seen = { 0 };
+        begin(&w, slack ? RECEIVER_SLACK : RECEIVER_WEBHOOK, slack ? "api_url: http://" : "url: http://", port, "/\n");
+        attempt(&w, 1, never);
+        int fd = take_call(&w, listener);
+        hear(&w, fd, &seen, "}\n");
+        say(fd, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok");
+        close(fd);
+        wait_result(&w, 1);
+        assert_int_equal(w.outcomes[1].verdict, slack ? SEND_RETRY : SEND_DONE);
+        end(&w);
+        buf_deinit(&seen);
+        close(listener);
+    }
+}
+
 static void mail_goes_by_smtp(void **state)
 {
     static const struct {
@@ -413,6 +448,7 @@ int main(void)
         cmocka_unit_test(secrets_of_urls_stay_secret),
         cmocka_unit_test(tokens_serve_many_attempts),
         cmocka_unit_test(withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_more),
+        cmocka_unit_test(success_whose_body_breaks_off_is_one_unless_the_body_is_needed),
         cmocka_unit_test(mail_goes_by_smtp),
         cmocka_unit_test(route_labels_are_rendered_for_the_attempt),
     };
