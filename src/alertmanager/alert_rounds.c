@@ -1,5 +1,5 @@
 /* What the alert thread does now and then. A round tells the other replicas how this one is (node_cards.h) and which alerts its rules
- * have ended in vain; the first tocsin of the member list prolongs and ends acknowledgements (keeper/acks.h). */
+ * have ended in vain; the first tocsin of the member list whose disk works prolongs and ends acknowledgements (keeper/acks.h). */
 #include "alertmanager/alert_thread_int.h"
 
 #include "alertmanager/mesh_thread.h"
@@ -47,11 +47,27 @@ static void change(struct alert_thread *t, const struct keeper_ack_due *due, str
     alert_thread_handle_ask(t, &c->ask);
 }
 
+/* Those before this one could not keep a change, and so make none. */
+static bool stands_in(struct alert_thread *t)
+{
+    struct arena a;
+    struct api_ask q = { .arena = &a };
+    size_t troubled = 0, sound = 0;
+    arena_init(&a, ARENA_NO_LIMIT);
+    alert_rounds_nodes(t, &q);
+    for (const struct api_node *n = q.nodes; !n->self; n++) {
+        troubled += n->here && n->trouble.n;
+        sound += n->here && n->tocsin && !n->trouble.n;
+    }
+    arena_deinit(&a);
+    return troubled && !sound;
+}
+
 static void look_after_acks(struct alert_thread *t)
 {
     struct keeper_ack_due due[ACKS_PER_ROUND];
     struct wire_time now = clock_agreed();
-    if (!t->leads || keeper_is_stopping(t->keeper))
+    if (keeper_is_stopping(t->keeper) || !(t->leads || stands_in(t)))
         return;
     size_t n = keeper_acks_due(t->keeper, now, due, ACKS_PER_ROUND, &t->acks);
     for (size_t i = 0; i < n; i++)

@@ -83,7 +83,12 @@ static bool load(struct api_rules *r, struct err *err)
     bool ok = fs_mkdir_all(r->process->fs, r->process->options->ruler_path, err);
     if (ok && !fs_read_file(r->process->fs, buf_view(&path), FILE_BYTES_MAX, &all, &missing) && missing.code != ERR_NOT_FOUND)
         ok = err_copy(err, &missing);
-    ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err) && save(r, &any, err);
+    ok = ok && api_groups_hear(&r->groups, buf_view(&all), clock_wall_ms(), &nothing, err);
+    if (ok && !save(r, &any, err)) { /* all of it is in `groups` already: a disk that is full does not end the start */
+        ok = err->code == ERR_LIMIT;
+        if (ok)
+            log_warn("The files of the API's rules were not written anew", LOG_ERR(err));
+    }
     buf_deinit(&path);
     buf_deinit(&all);
     buf_deinit(&nothing);
@@ -224,7 +229,10 @@ bool api_rules_ask(void *api_rules, const struct api_v1_ruler_ask *q, struct buf
         ok = read_groups(r, q, out, err);
     } else {
         ok = q->what == RULER_SET ? set_group(r, q, &news, err) : delete_groups(r, q, &news, err);
-        ok = save(r, &any, err) && ok; /* "does not exist" has to be true on the disk, too */
+        if (!save(r, &any, err)) { /* "does not exist" has to be true on the disk, too */
+            err->code = ERR_IO;
+            ok = err_wrap(err, "in force, but not on this replica's disk");
+        }
     }
     lock_give(&r->lock);
     tell(r, &news);
