@@ -383,7 +383,7 @@ static void hear(struct alert_thread *t, struct alert_mail *m)
     if (str_starts(m->key, STR(HISTORY_MESH_KEY))) {
         history_log_hear(t->history, clock_agreed_ms(), m->key, buf_view(&m->bytes));
     } else if (str_eq(m->key, STR(NODE_CARDS_MESH_KEY))) {
-        node_cards_hear(t->cards, loop_now(t->loop), wire_time_to_ms(clock_machine()), buf_view(&m->bytes));
+        node_cards_hear(t->cards, loop_now(t->loop), wire_time_to_ms(clock_machine()), mesh_thread_name(t->mesh), buf_view(&m->bytes));
         alert_rounds_clock(t);
     } else {
         if (str_eq(m->key, STR("sil")))

@@ -154,13 +154,16 @@ void node_cards_paused(struct node_cards *c, mono_ms now)
     c->backlog_until = mono_add(now, BACKLOG_MS);
 }
 
-void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str text)
+void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str self, struct str text)
 {
     struct api_node n;
     wall_ms clock;
     bool agreed, leaving;
-    if (!read_card(text, &n, &clock, &agreed, &leaving))
+    if (!read_card(text, &n, &clock, &agreed, &leaving) || str_eq(n.name, self))
         return;
+    for (size_t k = c->n; k-- > 0;)
+        if (n.address.n && str_eq(c->v[k]->n.address, n.address) && !str_eq(c->v[k]->n.name, n.name))
+            drop(c, k);
     size_t i = find(c, n.name);
     if (leaving) {
         if (i < c->n)

@@ -22,7 +22,9 @@ void node_card_write(struct buf *out, const struct api_node *n, wall_ms now, boo
 struct node_cards;
 struct node_cards *node_cards_new(int64_t missing_ms); /* who is missing for longer is forgotten */
 void node_cards_free(struct node_cards *c);
-void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str card); /* what cannot be read is ignored */
+/* What cannot be read is ignored. A machine has one card, or its clock would count twice: one that was started again under another name
+ * replaces its old one, and gets its own, by `self`, for as long as it takes the old name for a member. */
+void node_cards_hear(struct node_cards *c, mono_ms now, wall_ms wall, struct str self, struct str card);
 void node_cards_paused(struct node_cards *c, mono_ms now); /* this process was stopped: the next cards may be old */
 /* Self, the members, and who is missing, by name; texts in the arena. */
 void node_cards_list(struct node_cards *c, struct arena *a, mono_ms now, const struct api_cluster *members, const struct api_node *self,

@@ -3,6 +3,7 @@
 import shutil
 
 from cluster_lib import *
+from net_lib import Tmpfs
 
 GROUPED = """
 global: {resolve_timeout: 2s}
@@ -166,7 +167,56 @@ def who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
     assert samples(c.nodes[0].port)["tocsin_clock_off_seconds"] == 0
 
 
-main([a_changed_letter_in_a_snapshot_is_put_right_by_the_others, who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had,
+def an_acknowledgement_ends_though_the_first_replica_has_a_full_disk():
+    with Tmpfs("1m") as disk:
+        c = Cluster()
+        first, second = c.nodes = [Node(c, i, extra=[f"--cluster.peer-name=n{i}"]) for i in range(2)]
+        first.begin(storage=disk.path)
+        second.begin()
+        c.wait_whole()
+        c.fire(["page"])
+        disk.fill()
+        wait_for("it refuses", lambda: call(first.port, "POST", "/api/v2/silences", silence({"n": "x"}, comment="c" * 2000))[0] == 500)
+        ack = post_silence(second.port, {**silence({"alertname": "page"}, ends=time.time() + 900), "annotations": {"until": "resolved"}})
+        c.fire(["page"], ends=time.time())
+        wait_for("its end", lambda: ack in second.silences("expired"), 45, 0.2)
+        first.kill()
+
+
+def rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start():
+    with Tmpfs("2m") as disk:
+        def start():
+            return Server("rule_files: []\n" + GROUPED % ("0s", "http://127.0.0.1:1"), extra=[f"--storage.tsdb.path={scratch()}", f"--ruler.path={disk.path}"])
+
+        def post(name):
+            return call(server.port, "POST", "/config/v1/rules/ns", f"name: {name}\nrules: [{{record: r, expr: vector(1)}}]")
+        server = start()
+        assert post("kept")[0] == 202
+        disk.fill()
+        status, _, body = post("refused")
+        assert status == 500 and b"in force, but not on this replica's disk" in body, (status, body)
+        assert server.stop() == 0
+        server = start()
+        assert [g["name"] for g in get_json(server.port, "/api/v1/rules")["data"]["groups"]] == ["kept"]
+        assert server.stop() == 0
+
+
+def who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
+    """What it sends to the member that it was arrives at itself."""
+    c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
+    assert c.nodes[1].stop() == 0
+    node = c.nodes[2]
+    node.kill()
+    clock.skew(-40)
+    node.restart(env=clock.env)
+    c.wait_whole(2)
+    off = [round(samples(n.port)["tocsin_clock_off_seconds"]) for n in (c.nodes[0], node)]
+    assert off == [0, 40] and "agrees with that of most replicas again" not in node.output(), (off, node.output())
+
+
+main([who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other,
+      an_acknowledgement_ends_though_the_first_replica_has_a_full_disk, rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start,
+      a_changed_letter_in_a_snapshot_is_put_right_by_the_others, who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had,
       a_damaged_snapshot_costs_what_is_damaged, a_group_wait_goes_on_after_kill_9, a_sender_that_died_lets_its_alerts_resolve, a_name_that_does_not_resolve_delays_nobody_else,
       a_lost_directory_is_filled_by_the_others, with_different_configurations_each_notifies, a_folder_has_one_process,
       a_folder_that_cannot_be_written_ends_the_start_in_one_line, who_comes_back_hears_what_ended_long_ago])

@@ -55,7 +55,7 @@ static void hear_cards(struct str bytes)
     while (bytes.n) { /* each with a byte of length before it */
         size_t n = (uint8_t)bytes.p[0];
         n = n < bytes.n - 1 ? n : bytes.n - 1;
-        node_cards_hear(c, now, 1000000, str_sub(bytes, 1, n));
+        node_cards_hear(c, now, 1000000, STR("a"), str_sub(bytes, 1, n));
         bytes = str_from(bytes, 1 + n);
         now.ms++;
     }

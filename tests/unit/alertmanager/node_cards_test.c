@@ -38,7 +38,7 @@ static void hear(struct world *w, struct str name, struct str address, wall_ms c
     const struct api_node n = { .name = name, .address = address, .version = STR("1"), .config = 7, .silences = 8, .silences_count = 9,
                                 .alerts_count = 10 };
     node_card_write(&card, &n, clock, w->agreed, leaving);
-    node_cards_hear(w->cards, w->now, 50000, buf_view(&card));
+    node_cards_hear(w->cards, w->now, 50000, STR("a"), buf_view(&card));
     buf_deinit(&card);
 }
 
@@ -129,6 +129,22 @@ static void one_who_remembers_what_most_said_tells_it(void **state)
     end(&w);
 }
 
+static void no_clock_counts_twice(void **state)
+{
+    struct world w;
+    wall_ms at_zero;
+    (void)state;
+    begin(&w);
+    hear(&w, STR("b"), STR("2:2"), 90000, false);
+    hear(&w, STR("a"), STR("1:1"), 50000, false);
+    assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
+    hear(&w, STR("b again"), STR("2:2"), 90000, false);
+    assert_false(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
+    hear(&w, STR("c"), STR("3:3"), 90000, false);
+    assert_true(node_cards_clock(w.cards, w.now, 50000, 5000, &at_zero));
+    end(&w);
+}
+
 static void who_comes_back_under_another_name_is_not_missed_under_the_old_one(void **state)
 {
     struct world w;
@@ -207,6 +223,7 @@ int main(void)
         cmocka_unit_test(time_is_what_most_clocks_say),
         cmocka_unit_test(first_cards_that_are_read_after_a_pause_tell_no_other_time),
         cmocka_unit_test(one_who_remembers_what_most_said_tells_it),
+        cmocka_unit_test(no_clock_counts_twice),
         cmocka_unit_test(an_impossible_clock_has_no_say),
         cmocka_unit_test(who_comes_back_under_another_name_is_not_missed_under_the_old_one),
         cmocka_unit_test(alone_it_lists_itself),
