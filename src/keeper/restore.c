@@ -3,7 +3,8 @@
  *
  * R1  The lock is the open file `tocsin.lock`; its text names the owner for whoever comes second.
  * R2  `silences` and `nflog` are Alertmanager's files and have no checksum; theirs stand in `alerts`. One that does not fit may be damaged,
- *     or as well written by Alertmanager or taken from a backup. So it is in force, but each record in it gives way to another copy. */
+ *     or as well written by Alertmanager or taken from a backup. So it is in force, but each record in it gives way to a copy that differs.
+ *     One that is the same proves nothing: a replica that is among its own peers hears itself. */
 #include "keeper/keeper_int.h"
 
 #include "alert/record.h"
@@ -175,8 +176,8 @@ static bool restore_file(struct keeper *k, enum keeper_file_kind which, const ch
 /* R2. An empty one has nothing to doubt. */
 static bool is_doubted(const struct restoring *r, const char *name, uint32_t written, uint32_t read)
 {
-    bool doubted = read != 0 && (!r->has_sums || written != read);
-    if (doubted && r->has_sums)
+    bool doubted = r->has_sums && read != 0 && read != written;
+    if (doubted)
         KEEPER_TELL(r->k, LOG_WARN, "A snapshot is not as tocsin wrote it; it is in force, but where the other replicas differ, they count",
                     LOG_CSTR("snapshot", name));
     return doubted;

@@ -452,14 +452,11 @@ static bool check(struct str bytes, struct err *err)
     return bytes.n == 0 || err_set(err, ERR_CORRUPT, "notification log: truncated message");
 }
 
-/* Newer wins, as upstream. A copy of the same time settles a doubt. */
-static bool is_news(struct place *p, struct wire_time timestamp, struct str record)
+/* Newer wins, as upstream; of the same time, any other than a doubted one. */
+static bool is_news(const struct place *p, struct wire_time timestamp, struct str record)
 {
     int order = p ? wire_time_cmp(p->timestamp, timestamp) : -1;
-    if (order != 0)
-        return order < 0;
-    p->doubted = p->doubted && !str_eq(p->record, record);
-    return p->doubted;
+    return order < 0 || (order == 0 && p->doubted && !str_eq(p->record, record));
 }
 
 static bool merge_record(struct nflog *l, struct str record, bool loading, struct wire_time now)

@@ -84,7 +84,7 @@ bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t coun
 /* Replication and files; the row's key is "nfl". */
 struct replica nflog_replica(struct nflog *l);
 MUST_CHECK bool nflog_load(struct nflog *l, struct str bytes, struct err *err);
-/* What it has now may be damaged: each entry gives way to the first copy of the same time that is loaded or merged. */
+/* What it has now may be damaged: each entry gives way to the first other copy of the same time that is loaded or merged. */
 void nflog_doubt(struct nflog *l);
 
 #endif

@@ -129,7 +129,7 @@ struct replica silence_store_replica(struct silence_store *st);
 /* The snapshot file: the same records, with those that are never sent. From *cursor on (0 at first) until all are written
  * or `out` has grown by bytes_max; true while there is more. */
 bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max, struct buf *out);
-/* What it has now may be damaged: each silence gives way to the first copy of the same time that is loaded or merged. */
+/* What it has now may be damaged: each silence gives way to the first other copy of the same time that is loaded or merged. */
 void silence_store_doubt(struct silence_store *st);
 /* A snapshot or journal read at start: takes every record, expired ones too. ERR_CORRUPT: nothing was taken. Silences
  * that do not compile are kept, match nothing, and are reported to `bad` (may be NULL) for the log. */

@@ -144,16 +144,15 @@ static struct entry *put(struct silence_store *st, const struct silence *value, 
     return e;
 }
 
-/* Newer wins; of two that were updated at the same instant the one that lasts longer. Such a copy settles a doubt. */
-static bool is_news(struct entry *e, const struct silence *s)
+/* Newer wins; of two that were updated at the same instant the one that lasts longer, or any other than a doubted one. */
+static bool is_news(const struct entry *e, const struct silence *s)
 {
     if (!e)
         return true;
     int order = wire_time_cmp(e->value->updated_at, s->updated_at);
     if (order != 0)
         return order < 0;
-    e->doubted = e->doubted && !str_eq(e->value->record, s->record);
-    return e->doubted || wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
+    return e->doubted ? !str_eq(e->value->record, s->record) : wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
 }
 
 /* ---- Life cycle ---- */

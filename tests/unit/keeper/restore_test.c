@@ -181,7 +181,7 @@ static void assert_state(struct world *w, const char *key, struct str records)
 
 static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void **state)
 {
-    enum { CHANGED = 1, SILENCES = 2, CONFIRMED = 4, CASES = 8 };
+    enum { CHANGED = 1, SILENCES = 2, ECHO = 4, CASES = 8 };
     (void)state;
     for (int how = 0; how < CASES; how++) {
         struct world w;
@@ -202,11 +202,13 @@ static void what_a_changed_snapshot_has_gives_way_to_the_first_other_copy(void *
         assert_int_equal(str_contains(buf_view(&w.trace), STR("WARN A snapshot is not as tocsin wrote it")), how & CHANGED);
         struct str own = how & CHANGED ? changed : sound;
         assert_state(&w, key, own);
-        hear(&w, key, how & CONFIRMED ? own : how & CHANGED ? sound : changed);
+        if (how & ECHO)
+            hear(&w, key, own);
+        hear(&w, key, how & CHANGED ? sound : changed);
         hear(&w, key, third);
-        assert_state(&w, key, how & CONFIRMED ? own : sound);
+        assert_state(&w, key, sound);
         restart_from(&w, false, 0);
-        assert_state(&w, key, how & CONFIRMED ? own : sound);
+        assert_state(&w, key, sound);
         nflog_free(peer);
         buf_deinit(&records);
         end(&w);
