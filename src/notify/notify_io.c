@@ -227,7 +227,7 @@ static void perform(struct running *r)
     w->http = (struct http_call){ .method = q->method, .url = q->url, .headers = q->headers,
                                   .headers_count = q->headers_count, .body = q->body, .config = q->http,
                                   .timeout_ms = w->own_timeout ? q->timeout_ms : left,
-                                  .answer_ms = w->own_timeout || left <= 1 ? 0 : ANSWER_MS,
+                                  .answer_ms = w->own_timeout ? 0 : ANSWER_MS,
                                   .response_bytes_max = SEND_RESPONSE_BYTES_MAX, .secret_url = q->secret_url,
                                   .secret = q->secret, .started = has_slot, .done = http_done, .arg = r };
     http_client_send(r->io->http, &w->http);

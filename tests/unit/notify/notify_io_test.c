@@ -239,6 +239,13 @@ static void request_that_leaves_at_the_deadline_still_hears_its_answer(void **st
     reply(fd, "200 OK", "");
     wait_result(&w, 1);
     assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    loop_turn(w.loop, 0);
+    attempt(&w, 2, clock_mono()); /* in the last instant: it does not leave, or it is answered */
+    for (const mono_ms late = mono_add(clock_mono(), 20); mono_before(clock_mono(), late);)
+        loop_turn(w.loop, 10);
+    char byte;
+    bool has_left = recv(fd, &byte, 1, MSG_DONTWAIT) == 1;
+    assert_int_equal(w.outcomes[2].done, !has_left);
     end(&w);
     buf_deinit(&heard);
     close(fd);
