@@ -336,13 +336,13 @@ class Receiver(Sink):
 
 
 def why_twice(trouble, pages, first, second):
-    """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; or one of the two
+    """The sender of the first was halted as it delivered; or one who told of the alert from then to the second was partitioned; or one of those pages
     is of an outage of its own: behind its thin line, that replica could not scrape. Else all that was wrong."""
     if any(f.kind in HALTS and f.node == first.node and f.begin - 0.25 < first.at < f.end for f in trouble.faults):
         return [HALTED]
-    senders = {p.node for p in pages if first.at <= p.at <= second.at}
-    kinds = trouble.around(first.at, second.at, senders)
-    if first.seen_by is not None and "delay" in trouble.around(first.at, second.at, {first.seen_by, second.seen_by}):
+    between = [p for p in pages if first.at <= p.at <= second.at]
+    kinds = trouble.around(first.at, second.at, {p.node for p in between})
+    if first.seen_by is not None and "delay" in trouble.around(first.at, second.at, {p.seen_by for p in between}):
         kinds.append("delay")
     return next(([k] for k in PARTITIONS if k in kinds), ["no partition", *trouble.around(first.at - SOON, second.at)])
 
