@@ -119,6 +119,7 @@ struct http_client {
     struct loop_timer curl_timer, start_timer, window_timer;
     bool look_due; /* the windows are looked at when the timer comes again, a turn of the loop later */
     bool in_curl;
+    bool gives_up; /* a transfer is being taken from libcurl: a connection that is closed now is that of one cut short */
     struct map64 watches; /* of libcurl's sockets, by descriptor */
     size_t held_back; /* by their owner */
     struct http_client_stats stats;

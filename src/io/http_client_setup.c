@@ -730,7 +730,9 @@ bool call_may_be_stale(struct http_call_state *s)
 
 void call_teardown(struct http_call_state *s)
 {
+    s->client->gives_up = true;
     curl_multi_remove_handle(s->client->multi, s->easy);
+    s->client->gives_up = false;
     if (s->share)
         curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
     curl_easy_reset(s->easy);

@@ -17,6 +17,7 @@
 
 #include "base/mem.h"
 
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -73,8 +74,20 @@ void http_watch_open(struct http_client *c, curl_socket_t fd)
     watch_new(c, fd)->cookie = cookie_of(fd);
 }
 
+/* After close() the kernel goes on sending for minutes: a request that was given up would arrive when the network is back, after
+ * whatever has been said since. */
+static void drop_unsent(int fd)
+{
+    int unacknowledged = 0;
+    if (ioctl(fd, TIOCOUTQ, &unacknowledged) == 0 && unacknowledged > 0)
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
+}
+
 int http_watch_close(void *client, curl_socket_t fd)
 {
+    const struct http_client *c = client;
+    if (c->gives_up)
+        drop_unsent(fd);
     forget(client, fd);
     return close(fd);
 }

@@ -91,5 +91,24 @@ def a_name_that_moves_is_followed():
         c.end()
 
 
+def a_request_that_was_given_up_does_not_arrive_when_the_network_is_back():
+    c = NetCluster(1, interval="1s")
+    try:
+        def inside(*argv):
+            return subprocess.run(argv, check=True, capture_output=True, text=True, preexec_fn=into(c.net.spaces[0])).stdout
+
+        def waits_to_be_sent():
+            rows = [row.split() for row in inside("cat", "/proc/net/tcp").splitlines()[1:]]
+            return [r for r in rows if r[2].endswith(f":{c.sink.port:04X}") and r[3] != "02" and not r[4].startswith("00000000")]  # 02: SYN sent
+        c.fire(["first"])
+        wait_for("a connection is kept", c.heard, 15, 0.1)
+        inside("nft", f"add table ip out; add chain ip out c {{ type filter hook output priority 0; }}; add rule ip out c tcp dport {c.sink.port} drop")
+        c.fire(["second"])
+        wait_for("the request has left", waits_to_be_sent, 10, 0.1)
+        wait_for("the kernel has given it up, too", lambda: not waits_to_be_sent(), 20, 0.2)
+    finally:
+        c.end()
+
+
 main([a_partition_notifies_on_both_sides_and_heals, loss_in_one_direction_doubles_nothing, thirty_percent_loss_doubles_nothing,
-      a_name_that_moves_is_followed])
+      a_name_that_moves_is_followed, a_request_that_was_given_up_does_not_arrive_when_the_network_is_back])
