@@ -246,7 +246,8 @@ struct alert_voice alert_voice_at(const struct alert_record *r, size_t i)
 {
     ASSERT(i < alert_voices_count(r));
     const char *p = r->voices.p + i * VOICE_BYTES;
-    return (struct alert_voice){ get_le64(p), get_le64(p + 8), (wall_ms)get_le64(p + 16) };
+    const wall_ms ends = (wall_ms)get_le64(p + 16), latest = (SECONDS_MAX - 86400) * 1000; /* R2: it may become the alert's end */
+    return (struct alert_voice){ get_le64(p), get_le64(p + 8), ends < latest ? ends : latest };
 }
 
 size_t alert_times_count(const struct alert_record *r)

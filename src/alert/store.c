@@ -452,6 +452,13 @@ void alert_store_doubt_voices(struct alert_store *st, struct wire_time now)
     st->doubted_at = wire_time_to_ms(now);
 }
 
+/* An end that was heard before the alert began is of an earlier time; so may be one from before a pause, or from its backlog. */
+static bool has_lost_its_voices(const struct alert_store *st, const struct alert_slot *s, struct wire_time now)
+{
+    wall_ms began = wire_time_to_ms(s->value->starts_at), listens = st->doubted_at + BACKLOG_MS;
+    return voices_are_over(s->voices, wire_time_to_ms(now), began > listens ? began : listens) && alert_slot_state(s, now) == ALERT_FIRING;
+}
+
 bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct alert_voice *voice)
 {
     struct alert_slot *s = alert_store_get(st, voice->fp);
@@ -459,7 +466,7 @@ bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct
     if (!s || !s->listed || voice->source == 0)
         return false;
     (void)voices_hear(&s->voices, now_ms, &(struct voice_said){ voice->source, voice->ends_at, false });
-    return voice->ends_at <= now_ms && voices_are_over(s->voices, now_ms) && alert_slot_state(s, now) == ALERT_FIRING;
+    return voice->ends_at <= now_ms && has_lost_its_voices(st, s, now);
 }
 
 struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time now, uint64_t source, uint32_t *cursor)
@@ -467,8 +474,7 @@ struct alert_slot *alert_store_silence(struct alert_store *st, struct wire_time 
     struct alert_slot *s;
     wall_ms now_ms = wire_time_to_ms(now);
     while ((s = alert_store_next(st, cursor)) != NULL)
-        if (voices_silence(s->voices, now_ms, source) && voices_are_over(s->voices, now_ms) &&
-            alert_slot_state(s, now) == ALERT_FIRING)
+        if (voices_silence(s->voices, now_ms, source) && has_lost_its_voices(st, s, now))
             return s;
     return NULL;
 }

@@ -93,13 +93,14 @@ bool voices_silence(struct alert_voices *vs, wall_ms now, uint64_t source)
     return spoke;
 }
 
-bool voices_are_over(const struct alert_voices *vs, wall_ms now)
+bool voices_are_over(const struct alert_voices *vs, wall_ms now, wall_ms here_since)
 {
     bool ended_here = false;
     for (size_t i = 0; vs && i < vs->n; i++) {
-        if (vs->v[i].ends_at > now)
+        const struct voice *v = &vs->v[i];
+        if (v->ends_at > now)
             return false;
-        ended_here = ended_here || vs->v[i].here;
+        ended_here = ended_here || (v->here && v->heard_at > here_since && v->ends_at <= v->heard_at);
     }
     return ended_here;
 }

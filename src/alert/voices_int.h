@@ -23,8 +23,9 @@ bool voices_hear(struct alert_voices **vs, wall_ms now, const struct voice_said 
 #define VOICES_ALL (-1)
 wall_ms voices_until(const struct alert_voices *vs, wall_ms now, wall_ms here_since);
 void voices_end_all(struct alert_voices *vs, wall_ms now);
-/* Nobody speaks any more, and this node itself has heard one end: it was kept from ending the alert by the others. */
-bool voices_are_over(const struct alert_voices *vs, wall_ms now);
+/* Nobody speaks any more, and this node itself has heard one end, after here_since: it was kept from ending the alert by the others.
+ * A voice that has run out has not said so. */
+bool voices_are_over(const struct alert_voices *vs, wall_ms now, wall_ms here_since);
 /* This node itself has heard the source end, and another still speaks. */
 bool voices_overrule(const struct alert_voices *vs, wall_ms now, uint64_t source);
 /* The source has no say any more; true if it had. */

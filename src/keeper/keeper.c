@@ -206,10 +206,10 @@ void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatc
     merge_alerts(k, now, alerts, n, false);
 }
 
-/* Peers that have no source of their own for these hear it from here. */
-static void end_alerts(struct keeper *k, struct keeper_now now, struct dispatch_alert *ended, size_t *n)
+/* Peers that have no source of their own for an alert that ends hear it from here. */
+static void move_ends(struct keeper *k, struct keeper_now now, struct dispatch_alert *moved, size_t *n)
 {
-    merge_alerts(k, now, ended, *n, true);
+    merge_alerts(k, now, moved, *n, true);
     *n = 0;
 }
 
@@ -221,19 +221,31 @@ static struct dispatch_alert ended_now(struct keeper_now now, const struct alert
                                                .updated_at = ahead ? wire_time_add_ns(s->updated_at, 1) : now.wall } };
 }
 
+/* Re-sends are no news: the exchange of alerts brings them. That comes too late for an alert that lives for seconds. */
+static bool outlasts(const struct alert_voice *voice, const struct alert_slot *s, struct keeper_now now)
+{
+    if (!s || !s->listed || !voice->source || alert_slot_state(s, now.wall) != ALERT_FIRING)
+        return false;
+    wall_ms ends = wire_time_to_ms(s->ends_at);
+    return ends + 1 < voice->ends_at && ends <= wire_time_to_ms(now.wall) + ALERT_SYNC_INTERVAL_MS;
+}
+
 void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct alert_record *record)
 {
-    struct dispatch_alert ended[DISPATCH_ALERTS_MAX];
+    struct dispatch_alert moved[DISPATCH_ALERTS_MAX];
     size_t n = 0;
     ASSERT(record->kind == ALERT_RECORD_VOICES);
     for (size_t i = 0; i < alert_voices_count(record); i++) {
         struct alert_voice voice = alert_voice_at(record, i);
+        const struct alert_slot *s = alert_store_get(k->alerts, voice.fp);
         if (alert_store_hear(k->alerts, now.wall, &voice))
-            ended[n++] = ended_now(now, alert_store_get(k->alerts, voice.fp));
-        if (n == ARRAY_LEN(ended))
-            end_alerts(k, now, ended, &n);
+            moved[n++] = ended_now(now, s);
+        else if (outlasts(&voice, s, now))
+            moved[n++] = (struct dispatch_alert){ .times = { .fp = s->fp, .ends_at = wire_time_from_ms(voice.ends_at - 1), .updated_at = s->updated_at } };
+        if (n == ARRAY_LEN(moved))
+            move_ends(k, now, moved, &n);
     }
-    end_alerts(k, now, ended, &n);
+    move_ends(k, now, moved, &n);
 }
 
 void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t source)
@@ -245,9 +257,9 @@ void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t sou
     while ((s = alert_store_silence(k->alerts, now.wall, source, &cursor)) != NULL) {
         ended[n++] = ended_now(now, s);
         if (n == ARRAY_LEN(ended))
-            end_alerts(k, now, ended, &n);
+            move_ends(k, now, ended, &n);
     }
-    end_alerts(k, now, ended, &n);
+    move_ends(k, now, ended, &n);
 }
 
 void keeper_repeat_ends(struct keeper *k, struct keeper_now now, uint64_t source)

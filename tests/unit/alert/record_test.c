@@ -268,6 +268,9 @@ static void each_kind_is_these_bytes(void **state)
     assert_true(alert_record_parse(NULL, str_from(buf_view(&b), voices), &r, &err));
     const struct alert_voice v = alert_voice_at(&r, 1);
     assert_true(alert_voices_count(&r) == 2 && v.fp == 7 && v.source == 1 && v.ends_at == 2);
+    buf_truncate(&b, b.n - 8);
+    buf_le64(&b, INT64_MAX);
+    assert_int_equal(alert_voice_at(&r, 1).ends_at, 253402214399000); /* in every zone of the year 9999 */
     buf_reset(&b);
     alert_snapshot_begin(&b);
     alert_snapshot_end(&b);

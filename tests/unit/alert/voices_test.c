@@ -175,6 +175,29 @@ static void an_outvoiced_alert_lasts_as_long_as_the_longest_voice(void **state)
     alert_store_free(st);
 }
 
+/* The last node whose rule says that it fires dies at 50. */
+static void a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t heard, ends, began, woke;
+        bool is_over;
+    } rows[] = { { 30, 30, 10, 0, true },  { 30, 40, 10, 0, false },  { 30, 30, 35, 0, false },
+                 { 30, 30, 10, 27, true }, { 30, 30, 10, 29, false }, { 30, 30, 10, 45, false } };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct alert_store *st = new_store();
+        struct alert_slot *s;
+        const struct alert_spec theirs = { .labels = { &name, 1 }, .starts_at = at(rows[i].began), .ends_at = at(900), .updated_at = at(48) };
+        (void)say(st, A, rows[i].heard, rows[i].ends);
+        if (rows[i].woke)
+            alert_store_doubt_voices(st, at(rows[i].woke));
+        assert_int_equal(alert_store_merge(st, at(48), &theirs, &s), ALERT_CHANGED);
+        assert_false(peer_hears(st, B, 48, 900));
+        assert_int_equal(alert_store_silence(st, at(50), B, &(uint32_t){ 0 }) != NULL, rows[i].is_over);
+        alert_store_free(st);
+    }
+}
+
 static void ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices(void **state)
 {
     (void)state;
@@ -296,6 +319,7 @@ int main(void)
         cmocka_unit_test(peers_hear_of_beginnings_ends_and_of_what_lasts),
         cmocka_unit_test(a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left),
         cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
+        cmocka_unit_test(a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause),
         cmocka_unit_test(ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices),
         cmocka_unit_test(a_65th_source_is_heard_only_in_place_of_one_that_has_ended),
         cmocka_unit_test(what_was_heard_until_a_pause_ended_does_not_contradict_a_peer),

@@ -1,6 +1,7 @@
 /* Alerts on their way to the journal and the peers, what the dispatcher leaves to be noted, and the end. */
 #include "world.h"
 
+#include "gossip/alert_sync.h"
 #include "wire/pb.h"
 
 /* The kinds of the records in what was last said to the peers. */
@@ -180,6 +181,26 @@ static void peers_hear_once_that_a_voice_begins(void **state)
     say(&w, 2, HOUR_MS);
     assert_int_equal(w.broadcasts, 1);
     end(&w);
+}
+
+static void a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange(void **state)
+{
+    (void)state;
+    static const struct {
+        int64_t ours_ms, theirs_ms;
+        size_t firing;
+    } rows[] = { { 12000, 20000, VOICED }, { 12000, 16000, 0 }, { ALERT_SYNC_INTERVAL_MS + 1000, 20000, 0 }, { -1, 20000, 0 } };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct world w;
+        begin(&w);
+        say(&w, VOICED, rows[i].ours_ms);
+        w.broadcasts = 0;
+        peer_says(&w, VOICED, rows[i].theirs_ms);
+        assert_int_equal(w.broadcasts, 0);
+        w.now_ms += 18000;
+        assert_int_equal(firing(&w), rows[i].firing);
+        end(&w);
+    }
 }
 
 static void an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing(void **state)
@@ -450,6 +471,7 @@ int main(void)
         cmocka_unit_test(any_number_of_alerts_is_taken_in_slices),
         cmocka_unit_test(news_for_the_peers_are_cut_after_256_kib),
         cmocka_unit_test(peers_hear_once_that_a_voice_begins),
+        cmocka_unit_test(a_peers_voice_prolongs_an_alert_that_would_run_out_before_the_next_exchange),
         cmocka_unit_test(an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing),
         cmocka_unit_test(alerts_end_with_their_last_voice_or_its_node_and_peers_are_told),
         cmocka_unit_test(an_end_is_newer_than_what_a_clock_that_is_ahead_wrote),
