@@ -13,6 +13,7 @@ struct alert_sink {
     void *arg;
     /* Borrowed for the call; never blocks. Any thread. */
     void (*send)(void *arg, const struct alert_spec *alerts, size_t n);
+    bool takes_pending; /* else it is given none that are (alert_spec.pending) */
 };
 static inline void alert_sink_send(const struct alert_sink *s, const struct alert_spec *alerts, size_t n)
 {

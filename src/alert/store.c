@@ -28,6 +28,7 @@
 #include <stdlib.h>
 
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
+enum { RESUME_MAX_MS = 3600 * 1000 }; /* what ran out longer ago begins anew: upstream's default of for-outage-tolerance */
 enum { BACKLOG_MS = 2000 }; /* around the end of a pause, in which what waited in the sockets is read */
 
 /* An alert whose end was moved forward. Until the end that it had, older records of it are still about that say it fires: with a
@@ -516,6 +517,17 @@ static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now, 
            source == alert_source_of_url(s->value->family->generator_url);
 }
 
+/* What is pending keeps an alert going that fires or is held. That it is gone may be for the samples that a start has cost: the source
+ * has no say any more, and that is all. */
+static bool pending_keeps_it(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
+{
+    if (!s || !s->listed || alert_slot_state(s, now) == ALERT_RESOLVED || slot_resolved(s, wire_time_add_ms(now, -RESUME_MAX_MS)))
+        return false;
+    if (spec_resolved(spec, now))
+        hear(st, now, spec, s);
+    return !spec_resolved(spec, now);
+}
+
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
                                   struct alert_slot **slot)
 {
@@ -523,6 +535,9 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
     fingerprint fp = labels_fingerprint(spec->labels);
     struct alert_slot *s = alert_store_get(st, fp);
     struct alert_spec dated;
+    *slot = NULL;
+    if (UNLIKELY(spec->pending) && !pending_keeps_it(st, now, spec, s))
+        return ALERT_OLDER;
     if (UNLIKELY(is_old_end(st, now, spec))) {
         *slot = s;
         if (s && s->listed && (before_waking(st, spec->ends_at, s->updated_at) || before_waking(st, spec->ends_at, s->value->starts_at)))

@@ -163,8 +163,12 @@ static void receive(void *arg, const struct alert_spec *alerts, size_t n)
     }
     if (kept && d->process->alerts.ask)
         to_dispatcher(d, told, kept);
-    if (kept && alerting->alertmanagers_count)
-        to_others(d, told, kept);
+    size_t others = 0;
+    for (size_t i = 0; alerting->alertmanagers_count && i < kept; i++)
+        if (!told[i].pending)
+            told[others++] = told[i];
+    if (others)
+        to_others(d, told, others);
     arena_deinit(&a);
     config_release(c);
 }
@@ -242,7 +246,7 @@ struct alert_delivery *alert_delivery_start(const struct process *p, struct disc
     const struct options *o = p->options;
     struct alert_delivery *d = MEM_NEW(struct alert_delivery);
     d->process = p;
-    d->sink = (struct alert_sink){ .arg = d, .send = receive };
+    d->sink = (struct alert_sink){ .arg = d, .send = receive, .takes_pending = p->alerts.ask != NULL };
     lock_init(&d->lock);
     arena_init(&d->places_arena, ARENA_NO_LIMIT);
     d->apply_call = (struct loop_call){ .run = apply, .arg = d };

@@ -9,7 +9,9 @@
  * A1  Firing and inactive alerts are told to the sink, again and again; pending ones are not. An inactive one stays for 15
  *     minutes so that whoever did not hear of its end does.
  * A2  Labels and annotations are rendered before the group is locked: templates may ask queries.
- * A3  While a state is not restored its series are not written: they are what it is restored from. */
+ * A3  While a state is not restored its series are not written: they are what it is restored from.
+ * A4  A start makes firing alerts pending, often for longer than what was told of them lasts. So those that are found soon after it are told
+ *     as pending, to a sink that knows which fire: at each evaluation, and once when they are gone. Upstream lets them run out. */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
@@ -63,6 +65,7 @@ void alerting_inherit(struct rule *to, struct rule *from)
 {
     ASSERT(to->active.n == 0);
     to->restored = from->restored;
+    to->resumes_until = from->resumes_until;
     to->active = from->active;
     from->active = (struct active_alerts){ 0 };
 }
@@ -118,6 +121,7 @@ static void take_candidate(struct rule *r, const struct candidate *c, rule_time 
     if (!a) {
         a = alerting_add(r, c->key, c->labels, c->annotations);
         a->active_at = now;
+        a->resumes = now < r->resumes_until;
     } else if (a->state == RULE_INACTIVE) {
         labels_free(a->annotations);
         *a = pending(c->key, a->labels, c->annotations);
@@ -151,7 +155,7 @@ static bool alert_step(const struct rule *r, struct rule_alert *a, rule_time now
     if (found) {
         a->keep_firing_since = RULE_NEVER;
     } else if (!keeps_firing(r, a, now)) {
-        bool forgotten = a->state == RULE_PENDING ||
+        bool forgotten = a->state == (a->resumes ? RULE_INACTIVE : RULE_PENDING) || /* A4 */
                          (a->resolved_at != RULE_NEVER && now - a->resolved_at > INACTIVE_KEPT_NS);
         if (a->state != RULE_INACTIVE)
             a->resolved_at = now;
@@ -161,6 +165,7 @@ static bool alert_step(const struct rule *r, struct rule_alert *a, rule_time now
     if (a->state == RULE_PENDING && now - a->active_at >= for_ns) {
         a->state = RULE_FIRING;
         a->fired_at = now;
+        a->resumes = false;
     }
     if (a->state == RULE_FIRING && now - a->active_at < for_ns) {
         a->state = RULE_PENDING;
@@ -191,10 +196,17 @@ static size_t step_all(struct rule *r, rule_time now)
 
 /* ---- telling ---- */
 
+/* Of what is told: two evaluations or deliveries may fail. */
+static int64_t lifetime_ns(const struct rule_eval *e)
+{
+    int64_t interval_ms = e->group->spec.interval_ms, resend_ms = e->world->resend_ms;
+    return 4 * (interval_ms > resend_ms ? interval_ms : resend_ms) * RULE_NS_PER_MS;
+}
+
 static bool needs_telling(const struct rule_alert *a, rule_time now, int64_t resend_ns)
 {
-    if (a->state == RULE_PENDING)
-        return false;
+    if (a->resumes || a->state == RULE_PENDING)
+        return a->resumes;
     return a->last_sent_at == RULE_NEVER || a->resolved_at > a->last_sent_at || a->last_sent_at + resend_ns < now;
 }
 
@@ -216,7 +228,6 @@ static void tell(struct rule_eval *e)
     const struct rule_world *w = e->world;
     struct rule *r = e->rule;
     rule_time now = e->turn->at;
-    int64_t interval_ms = e->group->spec.interval_ms, longer_ms = interval_ms > w->resend_ms ? interval_ms : w->resend_ms;
     size_t n = 0;
     if (!w->sink || r->active.n == 0)
         return;
@@ -228,10 +239,10 @@ static void tell(struct rule_eval *e)
         if (!needs_telling(a, now, w->resend_ms * RULE_NS_PER_MS))
             continue;
         url = url.n ? url : generator_url(e);
-        a->last_sent_at = now;
-        a->valid_until = now + 4 * longer_ms * RULE_NS_PER_MS; /* two evaluations or deliveries may fail */
-        specs[n++] = (struct alert_spec){ .labels = a->labels, .annotations = a->annotations, .generator_url = url,
-                                          .starts_at = rule_time_to_wire(a->fired_at),
+        a->last_sent_at = a->resumes ? RULE_NEVER : now;
+        a->valid_until = now + lifetime_ns(e);
+        specs[n++] = (struct alert_spec){ .labels = a->labels, .annotations = a->annotations, .generator_url = url, .pending = a->resumes,
+                                          .starts_at = rule_time_to_wire(a->resumes ? a->active_at : a->fired_at),
                                           .ends_at = rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at) };
     }
     lock_give(&e->group->lock);
@@ -277,6 +288,8 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
     struct candidate *c = arena_alloc_array(&e->arena, found->n, sizeof *c);
     if (!candidates_of(e, found, c, err))
         return false;
+    if (!r->restored && e->world->sink && e->world->sink->takes_pending)
+        r->resumes_until = now + lifetime_ns(e);
     lock_take(&e->group->lock);
     for (size_t i = 0; i < found->n; i++)
         take_candidate(r, &c[i], now);

@@ -159,6 +159,7 @@ struct rule_alert {
     rule_time active_at, fired_at, resolved_at, keep_firing_since; /* or RULE_NEVER */
     rule_time last_sent_at, valid_until;
     uint64_t key; /* of the labels */
+    bool resumes; /* pending since a start: it may be one that was firing before */
     bool found;   /* by the evaluation that runs: the rule's own */
 };
 struct rule_view {

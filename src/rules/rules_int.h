@@ -61,6 +61,7 @@ struct rule {
     struct template_renderer *renderer; /* NULL: no text has an action */
     struct str *label_texts, *annotation_texts; /* with the variables before them; empty: no template */
     struct written_series written;
+    rule_time resumes_until; /* what it told before the start may last so long */
     bool restored; /* alerts: their series are written */
     bool failed;   /* the last evaluation: what is active is not known */
 

@@ -42,13 +42,13 @@ class Replica(NetNode):
 
 
 @contextlib.contextmanager
-def cluster(*flags):
+def cluster(*flags, pending="5s"):
     c, rules = NetCluster(3, start=False), os.path.join(scratch(), "rules.yml")
     page = http.server.ThreadingHTTPServer((f"{NET}.1", 0), Page)
     page.handle_error = lambda *_: None  # its clients are killed
     threading.Thread(target=page.serve_forever, daemon=True).start()
     with open(rules, "w", encoding="ascii") as f:
-        f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 5s}]}]")
+        f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: %s}]}]" % pending)
     c.config = CONFIG.format(rules=rules, page=f"{NET}.1:{page.server_port}", hook=c.sink.url)
     c.nodes = [Replica(c, i, flags) for i in range(3)]
     try:
@@ -107,5 +107,23 @@ def a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_oth
         assert told() == ["firing", "resolved"], told()
 
 
+def a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
+    """What its rules told lasts 16 s, and they are pending for 25: by default four minutes, and often five."""
+    with cluster("--rules.alert.resend-delay=4s", pending="25s") as c:
+        def told():
+            return [body["status"] for body in c.sink.bodies()]
+        Page.event, Page.hidden_from = "upgrade", ()
+        wait_for("it is told", told, 60, 0.1)
+        for node in c.nodes:
+            node.stop()
+            node.begin()
+            wait_for(f"{node.name} has it pending", lambda n=node: n.status() and n.holds("upgrade"), 30, 0.1)
+        wait_for("it fires on all", lambda: all(n.ask("GET", "/api/v1/alerts")["data"]["alerts"][0]["state"] == "firing" for n in c.nodes), 60, 0.1)
+        assert told() == ["firing"], told()
+        Page.event = None
+        wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
+
+
 if __name__ == "__main__":
-    main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others])
+    main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others,
+          a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew])

@@ -198,6 +198,34 @@ static void a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_
     }
 }
 
+static enum alert_change say_pending(struct alert_store *st, int64_t now, int64_t ends)
+{
+    const struct alert_spec spec = { .labels = { &name, 1 }, .starts_at = at(now), .ends_at = at(ends), .updated_at = at(now),
+                                     .pending = true, .source = A };
+    struct alert_slot *s;
+    return alert_store_put(st, at(now), &spec, &s);
+}
+
+static void what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    assert_int_equal(say_pending(st, 1, 240), ALERT_OLDER);
+    assert_int_equal(alert_store_count(st), 0);
+    (void)say(st, NOBODY, 2, 100);
+    const struct alert_slot *s = alert_store_at(st, 0);
+    assert_int_equal(say_pending(st, 50, 290), ALERT_RESENT); /* with the start that it had */
+    assert_int_equal(say_pending(st, 60, 60), ALERT_OLDER);
+    assert_int_equal(wire_time_cmp(s->ends_at, at(290)), 0);
+    assert_true(peer_hears(st, B, 70, 70)); /* it has no say any more */
+    assert_int_equal(say_pending(st, 290, 530), ALERT_OLDER);
+    assert_int_equal(alert_slot_state(s, at(290)), ALERT_RESOLVED);
+    assert_int_equal(alert_store_restored(st, at(100), at(300)), 1);
+    assert_int_equal(say_pending(st, 290 + 3600, 5000), ALERT_OLDER);
+    assert_int_equal(say_pending(st, 289 + 3600, 5000), ALERT_CHANGED);
+    alert_store_free(st);
+}
+
 static void ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices(void **state)
 {
     (void)state;
@@ -320,6 +348,7 @@ int main(void)
         cmocka_unit_test(a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left),
         cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
         cmocka_unit_test(a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause),
+        cmocka_unit_test(what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it),
         cmocka_unit_test(ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices),
         cmocka_unit_test(a_65th_source_is_heard_only_in_place_of_one_that_has_ended),
         cmocka_unit_test(what_was_heard_until_a_pause_ended_does_not_contradict_a_peer),

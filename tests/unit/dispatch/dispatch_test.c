@@ -259,6 +259,24 @@ static void nothing_is_flushed_before_the_cluster_has_settled(void **state)
     alert_world_deinit(&w);
 }
 
+static void what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    alert_world_init(&w, 1);
+    alert_world_configure(&w, BASIC);
+    alert_world_post(&w, "alertname=A,n=a", 60000);
+    for (int settled = 0; settled < 2; settled++) {
+        const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"), .starts_at = alert_world_at(&w, 0),
+                                         .ends_at = alert_world_at(&w, HOUR_MS), .updated_at = alert_world_wall(&w), .pending = true };
+        struct dispatch_alert a = { .spec = &spec };
+        alert_world_peers(&w, NULL, settled);
+        alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+        assert_int_equal(a.change, settled ? ALERT_RESENT : ALERT_OLDER);
+    }
+    alert_world_deinit(&w);
+}
+
 static void start_delay_holds_the_first_flush(void **state)
 {
     (void)state;
@@ -1678,6 +1696,7 @@ int main(void)
         cmocka_unit_test(alert_goes_to_every_route_that_it_matches),
         cmocka_unit_test(unchanged_resends_allocate_nothing),
         cmocka_unit_test(nothing_is_flushed_before_the_cluster_has_settled),
+        cmocka_unit_test(what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end),
         cmocka_unit_test(start_delay_holds_the_first_flush),
         cmocka_unit_test(reload_makes_new_groups_and_says_nothing_twice),
         cmocka_unit_test(reload_that_lowers_group_wait_counts_what_was_waited),

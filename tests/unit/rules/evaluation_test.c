@@ -10,6 +10,7 @@ static struct {
     struct rule_list *groups;
     struct metric_registry *registry;
     struct rule_stats *stats;
+    struct alert_sink sink;
     _Atomic int stop;
     size_t queries;
 } w;
@@ -23,7 +24,7 @@ static void tell(void *arg, const struct alert_spec *v, size_t n)
 {
     (void)arg;
     for (const struct alert_spec *a = v; a < v + n; a++)
-        scenario_say("tell %s %s from %s until %s%s%.*s", scenario_show(a->labels), scenario_show(a->annotations),
+        scenario_say("tell %s%s %s from %s until %s%s%.*s", a->pending ? "pending " : "", scenario_show(a->labels), scenario_show(a->annotations),
                      show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
                      show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS), scenario_has("url") ? " " : "",
                      STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
@@ -92,9 +93,10 @@ static void rules(void)
     count();
 }
 
-/* world [--offset=] [--resend=] [--grace=] [--own-page] [--side-by-side] [--asks] [--cancelled] */
+/* world [--offset=] [--resend=] [--grace=] [--own-page] [--side-by-side] [--asks] [--cancelled] [--takes-pending] */
 static void world(void)
 {
+    w.sink.takes_pending = scenario_has("takes-pending");
     w.world.query_offset_ms = scenario_span("offset", 0);
     w.world.resend_ms = scenario_span("resend", 60000);
     w.world.grace_ms = scenario_span("grace", 0);
@@ -172,12 +174,12 @@ static void check(void)
 
 static void begin(void)
 {
-    static const struct alert_sink sink = { .send = tell };
     memset(&w, 0, sizeof w);
+    w.sink.send = tell;
     w.registry = metric_registry_new();
     w.stats = rule_stats_new(w.registry);
     w.world = (struct rule_world){ .storage = spy_store_begin(),
-                                   .sink = &sink,
+                                   .sink = &w.sink,
                                    .external_url = STR("http://p"),
                                    .path_prefix = STR("/x"),
                                    .external_labels = scenario_labels(STR("site=s")),
