@@ -549,10 +549,12 @@ static void finish(struct http_call_state *s)
         blot_out(&s->body_own, s->url.raw_query);
     }
     if (status >= 400) { /* other answers are data, in which a password may be a word */
-        struct buf in_form = { 0 };
-        http_query_escape(&in_form, call->secret);
-        blot_out(&s->body_own, arena_str_take(&s->arena, &in_form));
-        blot_out(&s->body_own, call->secret);
+        for (size_t i = 0; i < ARRAY_LEN(call->secrets); i++) {
+            struct buf in_form = { 0 };
+            http_query_escape(&in_form, call->secrets[i]);
+            blot_out(&s->body_own, arena_str_take(&s->arena, &in_form));
+            blot_out(&s->body_own, call->secrets[i]);
+        }
         for (const struct curl_slist *secret = s->secrets; secret; secret = secret->next)
             blot_out(&s->body_own, str_c(secret->data));
     }
@@ -794,6 +796,8 @@ static void complete(struct http_call_state *s, CURLcode code)
     curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
     host_memory_set(&s->client->memory, s->host->hash, status != 0);
     code = without_farewell(s, code);
+    if (code == CURLE_OUT_OF_MEMORY && status >= 200) /* libcurl's word for a header of 100 KB, which Go takes: the status counts */
+        s->head_status = status;
     bool ours = code == CURLE_WRITE_ERROR && s->cut; /* we had enough */
     if (code != CURLE_OK && was_stale(s, status)) {
         call_teardown(s);

@@ -62,7 +62,7 @@ struct http_result {
     struct str url; /* the last one asked, after redirects */
     bool timed_out;
     struct err err; /* if not arrived, or the body broke off */
-    int head_status; /* of an answer whose body broke off; 0: the head had not come whole */
+    int head_status; /* of an answer whose body broke off, or with a header that is too long; 0: the head had not come whole */
     struct str cause; /* err's text without the request in front of it */
 };
 
@@ -82,7 +82,7 @@ struct http_call {
     struct str redirected_to;
     int redirect_status;
     unsigned files_share;     /* not 0: it opens nothing beyond that (ERR_LIMIT), and keeps nothing beyond FILES_SHARE_KEPT */
-    struct str secret;        /* one in the body or in `headers`: a refusal that quotes it has x there, as for credentials */
+    struct str secrets[2];    /* in the body or in `headers`: a refusal that quotes one has x there, as for credentials */
     bool secret_url;          /* errors show <redacted>; a refusal that quotes its path or query has x there */
     bool endless;             /* silence is no failure, but a machine that is gone is noticed within a minute */
     bool any_address;         /* new connections go to any of the host's addresses, by turns */

@@ -139,7 +139,7 @@ static void fetch(struct token *t, struct str form)
         .headers = t->headers,
         .headers_count = n,
         .body = form,
-        .secret = t->secret,
+        .secrets = { t->secret },
         .config = &t->config,
         .timeout_ms = FETCH_TIMEOUT_MS,
         .response_bytes_max = OAUTH_RESPONSE_BYTES_MAX,

@@ -229,7 +229,7 @@ static void perform(struct running *r)
                                   .timeout_ms = w->own_timeout ? q->timeout_ms : left,
                                   .answer_ms = w->own_timeout ? 0 : ANSWER_MS,
                                   .response_bytes_max = SEND_RESPONSE_BYTES_MAX, .secret_url = q->secret_url,
-                                  .secret = q->secret, .started = has_slot, .done = http_done, .arg = r };
+                                  .secrets = { q->secrets[0], q->secrets[1] }, .started = has_slot, .done = http_done, .arg = r };
     http_client_send(r->io->http, &w->http);
 }
 

@@ -39,7 +39,7 @@ struct send_request {
     struct str body;
     const struct http_client_config *http; /* credentials, TLS, proxies; NULL: none of them, nor the receiver's */
     int64_t timeout_ms;                    /* 0: only the attempt's deadline */
-    struct str secret;                     /* one that is sent in the body, or in a header other than Authorization */
+    struct str secrets[2];                 /* that are sent in the body, or in a header other than Authorization */
     bool secret_url;                       /* errors show <redacted> */
     const struct smtp_job *smtp;           /* email only: instead of all the above */
 };

@@ -200,7 +200,7 @@ def a_refusal_that_quotes_credentials_does_not_show_them():
             auth = self.headers.get("Authorization", "")
             sent.extend(auth.split()[1:])
             plain = base64.b64decode(auth[6:]).decode() if auth.startswith("Basic ") else ""
-            text = f"{self.headers['X-Case']} refused: {auth} {plain} {self.headers['X-Key']} {self.headers['X-Auth-Token']} {body[:80]}"
+            text = f"{self.headers['X-Case']} refused: {auth} {plain} {self.headers['X-Key']} {self.headers['X-Auth-Token']} {self.headers['X-User-Id']} {body[:80]}"
             self.wfile.write(f"HTTP/1.0 400 Bad Request\r\n\r\n{json.dumps({'message': text, 'status': 'no', 'errors': []})}".encode())
 
     far = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Quoting)
@@ -215,7 +215,7 @@ def a_refusal_that_quotes_credentials_does_not_show_them():
              "file": ("webhook", {"url": url}, {"http_headers": {"X-Key": {"files": [file]}}}),
              "genie": ("opsgenie", {"api_url": url, "api_key": "hidden-5"}, {}),
              "duty": ("pagerduty", {"url": url, "routing_key": "hidden-6"}, {}),
-             "rocket": ("rocketchat", {"api_url": url, "token": "hidden-7", "token_id": "u"}, {}),
+             "rocket": ("rocketchat", {"api_url": url, "token": "hidden-7", "token_id": "hidden-9"}, {}),
              "None": ("webhook", {"url": url}, {"oauth2": {"client_id": "u", "client_secret": "hidden/8", "token_url": url}})}
     receivers = []
     for name, (kind, config, how) in cases.items():

@@ -322,7 +322,7 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (e.key.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", sort);
     send_post_json(at, next, v1 ? STR(V1_URL) : c->url, body.n > BODY_BYTES_MAX ? without_details(at, &e, body) : body);
-    next->secret = e.key;
+    next->secrets[0] = e.key;
     next->timeout_ms = c->timeout_ns / 1000000;
     return SEND_REQUEST;
 }

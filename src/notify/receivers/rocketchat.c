@@ -205,9 +205,10 @@ static enum send_verdict step(struct send_attempt *at, const struct send_respons
     if (r.failed)
         return send_template_failed(why, &r, "");
     send_post_json(at, next, send_url_join(at->arena, c->api_url, STR("api/v1/chat.postMessage")), body);
-    next->secret = c->token_file.n > 0 ? c->token_loaded : c->token;
-    send_header(next, STR("X-Auth-Token"), next->secret);
-    send_header(next, STR("X-User-Id"), c->token_id_file.n > 0 ? c->token_id_loaded : c->token_id);
+    next->secrets[0] = c->token_file.n > 0 ? c->token_loaded : c->token;
+    next->secrets[1] = c->token_id_file.n > 0 ? c->token_id_loaded : c->token_id;
+    send_header(next, STR("X-Auth-Token"), next->secrets[0]);
+    send_header(next, STR("X-User-Id"), next->secrets[1]);
     return SEND_REQUEST;
 }
 

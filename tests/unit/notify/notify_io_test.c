@@ -394,6 +394,29 @@ static void success_whose_body_breaks_off_is_one_unless_the_body_is_needed(void 
     }
 }
 
+static void success_with_a_header_that_is_too_long_is_one(void **state)
+{
+    (void)state;
+    struct world w;
+    uint16_t port;
+    int listener = listen_any(&port);
+    struct buf seen = { 0 }, answer = { 0 };
+    begin(&w, RECEIVER_WEBHOOK, "url: http://", port, "/\n");
+    attempt(&w, 1, never);
+    int fd = take_call(&w, listener);
+    hear(&w, fd, &seen, "}\n");
+    buf_printf(&answer, "HTTP/1.1 200 OK\r\nX: %0110000d\r\nContent-Length: 0\r\n\r\n%c", 0, 0);
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){ 1 << 20 }, sizeof(int)), 0); /* nobody reads meanwhile */
+    say(fd, answer.p);
+    wait_result(&w, 1);
+    assert_int_equal(w.outcomes[1].verdict, SEND_DONE);
+    end(&w);
+    buf_deinit(&seen);
+    buf_deinit(&answer);
+    close(fd);
+    close(listener);
+}
+
 static void mail_goes_by_smtp(void **state)
 {
     static const struct {
@@ -456,6 +479,7 @@ int main(void)
         cmocka_unit_test(tokens_serve_many_attempts),
         cmocka_unit_test(withdrawn_attempt_hears_the_answer_to_what_has_left_and_sends_no_more),
         cmocka_unit_test(success_whose_body_breaks_off_is_one_unless_the_body_is_needed),
+        cmocka_unit_test(success_with_a_header_that_is_too_long_is_one),
         cmocka_unit_test(mail_goes_by_smtp),
         cmocka_unit_test(route_labels_are_rendered_for_the_attempt),
     };

@@ -38,7 +38,7 @@ static void told(void *arg, const struct alert_spec *alerts, size_t n)
 static void begin(struct world *w)
 {
     *w = (struct world){ .m = rule_manager_new(NULL, false), .store = memory_storage_new() };
-    w->sink = (struct alert_sink){ w, told };
+    w->sink = (struct alert_sink){ .arg = w, .send = told };
     w->rules = (struct rule_world){ .storage = w->store, .sink = &w->sink, .resend_ms = 60000, .grace_ms = 1000,
                                     .outage_tolerance_ms = 3600000 };
 }
