@@ -74,7 +74,7 @@ enum alert_change {
     ALERT_RESENT,   /* known; only its times moved */
     ALERT_CHANGED,  /* known; the value was replaced, or it is firing or resolved other than before */
     ALERT_NEW,      /* not listed before */
-    ALERT_OLDER,    /* a peer's copy that is not newer than ours: nothing was done */
+    ALERT_OLDER,    /* a copy that is not newer than ours, or pending: the alert is as it was */
     ALERT_REFUSED,  /* the limit: nothing was done; log "error on set alert" */
     ALERT_UNKNOWN,  /* times of an alert that we do not have */
 };
@@ -111,7 +111,7 @@ bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_tim
  * win: an alert ends when none of them says any more that it fires. A source is heard here (alert_store_put() with
  * spec->source) or by a peer, which tells when a voice begins, ends, and now and then that it lasts. A source that falls
  * silent has its say until the end that it gave, a node that died none at all. What comes without a source, and what one
- * source alone says, counts as upstream has it. */
+ * source alone says, counts as upstream has it. What is only pending (alert_spec.pending) is a voice for an alert that is not over. */
 
 struct alert_voice {
     fingerprint fp;
