@@ -311,6 +311,8 @@ void rule_group_evaluate(struct rule_group *g, const struct rule_world *w, const
     int64_t query_ms = floor_ms(turn->at - query_offset_ms(g, w) * RULE_NS_PER_MS);
     struct turn_run t = { .group = g, .world = w, .turn = turn, .query_ms = query_ms };
     g->template_steps = 0;
+    if (g->evaluations_until_restore > 1)
+        restore_kept_alerts(g, w, turn);
     if (w->side_by_side && g->spec.rules_count > 1)
         run_side_by_side(&t);
     else

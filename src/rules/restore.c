@@ -2,9 +2,9 @@
  * since when the alert was active (its value) and until when the process lived (its time, `down`).
  *
  *   found again      `for` goes on: the time that was missed counts as none, and the alert fires no sooner than `grace` from now
- *   not found, but was firing, and the rule keeps firing
- *                    it goes on firing until keep_firing_for is over. Since when nothing was found is not in the store, so the
- *                    rule's own expression is asked about the time before `down`. Upstream forgets these alerts.
+ *   was firing, and found last within the rule's keep_firing_for
+ *                    it fires, as it would without the restart; the time that was missed counts. When it was found last is not in
+ *                    the store, so the rule's own expression is asked about the time before `down`. Upstream forgets these alerts.
  *
  * A ruler whose store has nothing of a rule, because it is new or its disk was lost, asks its queriers: a replica that lives knows since when.
  *
@@ -197,21 +197,27 @@ static bool look_there(struct rule_eval *e, rule_time down, struct look_back *ou
 static void restore_firing(struct rule_eval *e, const struct stored_state *s, const struct last_found *f, struct labels ls)
 {
     int64_t interval_ns = e->group->spec.interval_ms * RULE_NS_PER_MS, for_ns = e->rule->spec.for_ms * RULE_NS_PER_MS;
+    if (e->turn->at - (f->at + interval_ns) >= e->rule->spec.keep_firing_ms * RULE_NS_PER_MS)
+        return; /* a replica that stayed may have told its end */
     struct labels annotations = texts_annotations(e, &f->x);
     lock_take(&e->group->lock);
-    struct rule_alert *a = alerting_add(e->rule, s->key, ls, annotations);
+    struct rule_alert *a = alerting_find(e->rule, s->key);
+    if (!a) {
+        a = alerting_add(e->rule, s->key, ls, annotations);
+        a->value = f->x.v;
+        a->keep_firing_since = f->at + interval_ns;
+    }
     a->state = RULE_FIRING;
-    a->value = f->x.v;
+    a->resumes = false;
     a->active_at = s->active_at;
     a->fired_at = s->active_at + for_ns;
-    /* What was found to the very end is missed since the first evaluation of this process. */
-    a->keep_firing_since = f->at < s->down ? f->at + interval_ns : e->turn->at - interval_ns;
     lock_give(&e->group->lock);
 }
 
 static bool was_firing(const struct rule *r, const struct stored_state *s)
 {
-    return s->down - s->active_at >= r->spec.for_ms * RULE_NS_PER_MS && !alerting_find(r, s->key);
+    const struct rule_alert *a = alerting_find(r, s->key);
+    return s->down - s->active_at >= r->spec.for_ms * RULE_NS_PER_MS && (!a || a->state == RULE_PENDING);
 }
 
 static bool restore_kept(struct rule_eval *e, const struct stored_states *states, struct err *err)
@@ -258,6 +264,23 @@ static bool restore_rule(struct rule_eval *e, struct err *err)
             restore_for(e, &states.v[i], a);
     }
     return r->spec.keep_firing_ms <= 0 || restore_kept(e, &states, err);
+}
+
+/* What was told of them may run out before the third evaluation. If this fails, restore_alerts() tries again, and says so. */
+void restore_kept_alerts(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn)
+{
+    for (size_t i = 0; !w->ask && i < g->spec.rules_count; i++) {
+        struct rule_eval e = { .group = g, .rule = &g->rules[i], .world = w, .turn = turn };
+        struct stored_states states = { 0 };
+        struct err ignored = { 0 };
+        if (e.rule->restored || e.rule->spec.keep_firing_ms <= 0 || rule_stopped(w))
+            continue;
+        arena_init_recycled(&e.arena, ARENA_NO_LIMIT);
+        if (read_states(&e, &states, &ignored))
+            (void)restore_kept(&e, &states, &ignored);
+        arena_deinit(&e.arena);
+        buf_deinit(&e.scratch);
+    }
 }
 
 bool restore_alerts(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn)

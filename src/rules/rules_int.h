@@ -161,6 +161,8 @@ void texts_init(struct rule *r, struct arena *a);
 struct labels texts_labels(struct rule_eval *e, const struct rule_element *x);
 struct labels texts_annotations(struct rule_eval *e, const struct rule_element *x);
 
+/* Before the first evaluation: those that keep_firing_for keeps, from the own store. */
+void restore_kept_alerts(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn);
 /* Alerts go on where the store says that they were. False: not those of rules that could not be evaluated, yet. */
 bool restore_alerts(struct rule_group *g, const struct rule_world *w, const struct rule_turn *turn);
 
