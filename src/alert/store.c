@@ -28,7 +28,6 @@
 #include <stdlib.h>
 
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
-enum { RESUME_MAX_MS = 3600 * 1000 }; /* what ran out longer ago begins anew: upstream's default of for-outage-tolerance */
 enum { BACKLOG_MS = 2000 }; /* around the end of a pause, in which what waited in the sockets is read */
 
 /* An alert whose end was moved forward. Until the end that it had, older records of it are still about that say it fires: with a
@@ -438,13 +437,16 @@ struct alert_voice_news *alert_store_voice_news(struct alert_store *st)
     return &st->voice_news;
 }
 
-bool alert_store_repeat_ends(struct alert_store *st, struct wire_time now, uint64_t source, uint32_t *cursor, size_t max)
+bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source, enum alert_repeat which, uint32_t *cursor,
+                              size_t max)
 {
     const struct alert_slot *s;
     wall_ms now_ms = wire_time_to_ms(now);
-    while (st->voice_news.n < max && (s = alert_store_next(st, cursor)) != NULL)
-        if (voices_overrule(s->voices, now_ms, source))
-            add_voice_news(st, (struct alert_voice){ s->fp, source, now_ms });
+    while (st->voice_news.n < max && (s = alert_store_next(st, cursor)) != NULL) {
+        wall_ms until = which == ALERT_REPEAT_ALL ? voices_of_until(s->voices, now_ms, source) : 0;
+        if (until || voices_overrule(s->voices, now_ms, source))
+            add_voice_news(st, (struct alert_voice){ s->fp, source, until ? until : now_ms });
+    }
     return st->voice_news.n >= max;
 }
 
@@ -517,14 +519,14 @@ static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now, 
            source == alert_source_of_url(s->value->family->generator_url);
 }
 
-/* What is pending keeps an alert going that fires or is held. That it is gone may be for the samples that a start has cost: the source
- * has no say any more, and that is all. */
+/* What is pending keeps an alert going that fires; of one that is held, others may have told the end. That it is gone may be for the
+ * samples that a start has cost: the source has no say any more, and has not said that it ended. */
 static bool pending_keeps_it(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
 {
-    if (!s || !s->listed || alert_slot_state(s, now) == ALERT_RESOLVED || slot_resolved(s, wire_time_add_ms(now, -RESUME_MAX_MS)))
+    if (!s || !s->listed || slot_resolved(s, now))
         return false;
-    if (spec_resolved(spec, now))
-        hear(st, now, spec, s);
+    if (spec_resolved(spec, now) && voices_silence(s->voices, wire_time_to_ms(now), spec->source))
+        add_voice_news(st, (struct alert_voice){ s->fp, spec->source, wire_time_to_ms(now) });
     return !spec_resolved(spec, now);
 }
 

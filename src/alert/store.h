@@ -125,8 +125,11 @@ struct alert_voice_news {
 };
 struct alert_voice_news *alert_store_voice_news(struct alert_store *st);
 /* News once more: that the source has ended, of alerts that others keep firing. Those may have ended as well, each waiting for a word that
- * was lost. Walks from *cursor (0 at first) until there are `max` news; true: there may be more. */
-bool alert_store_repeat_ends(struct alert_store *st, struct wire_time now, uint64_t source, uint32_t *cursor, size_t max);
+ * was lost. ALL: also what it says to fire, for a peer that is new or took this node for dead. Walks from *cursor (0 at first) until there
+ * are `max` news; true: there may be more. */
+enum alert_repeat { ALERT_REPEAT_ENDS, ALERT_REPEAT_ALL };
+bool alert_store_repeat_voice(struct alert_store *st, struct wire_time now, uint64_t source, enum alert_repeat which, uint32_t *cursor,
+                              size_t max);
 /* From a peer. True: that was the last one that kept the alert from ending: it has ended now, and the caller merges that. */
 bool alert_store_hear(struct alert_store *st, struct wire_time now, const struct alert_voice *voice);
 /* This process did not run for a while: what its sources said before is no reason to doubt a peer that says that it is over. */

@@ -78,6 +78,14 @@ bool voices_overrule(const struct alert_voices *vs, wall_ms now, uint64_t source
     return false;
 }
 
+wall_ms voices_of_until(const struct alert_voices *vs, wall_ms now, uint64_t source)
+{
+    for (size_t i = 0; vs && i < vs->n; i++)
+        if (vs->v[i].source == source && vs->v[i].ends_at > now)
+            return vs->v[i].ends_at;
+    return 0;
+}
+
 bool voices_silence(struct alert_voices *vs, wall_ms now, uint64_t source)
 {
     size_t kept = 0;

@@ -28,6 +28,8 @@ void voices_end_all(struct alert_voices *vs, wall_ms now);
 bool voices_are_over(const struct alert_voices *vs, wall_ms now, wall_ms here_since);
 /* This node itself has heard the source end, and another still speaks. */
 bool voices_overrule(const struct alert_voices *vs, wall_ms now, uint64_t source);
+/* Until when the source speaks; 0: it does not. */
+wall_ms voices_of_until(const struct alert_voices *vs, wall_ms now, uint64_t source);
 /* The source has no say any more; true if it had. */
 bool voices_silence(struct alert_voices *vs, wall_ms now, uint64_t source);
 

@@ -13,6 +13,7 @@
 #define ACKS_PER_ROUND 64
 #define CLOCK_HOLDS_MS 3600000
 #define CLOCK_FIRST_MS 10000 /* for peers to say what time it is */
+#define NEWCOMER_MS    1000  /* for a new member to fetch the alerts that voices are of */
 
 /* ---- acknowledgements ---- */
 
@@ -179,20 +180,30 @@ static void round_tick(void *arg)
     }
 }
 
-static void regular_tick(void *arg)
+static void repeat_voice(struct alert_thread *t, enum alert_repeat which)
 {
-    struct alert_thread *t = arg;
-    round_tick(t);
     if (!t->mesh)
         return;
-    keeper_repeat_ends(t->keeper, alert_thread_now(t), alert_source_of_node(mesh_thread_name(t->mesh)));
+    keeper_repeat_voice(t->keeper, alert_thread_now(t), alert_source_of_node(mesh_thread_name(t->mesh)), which);
     alert_thread_perform(t);
+}
+
+static void regular_tick(void *arg)
+{
+    round_tick(arg);
+    repeat_voice(arg, ALERT_REPEAT_ENDS);
+}
+
+static void newcomer_tick(void *arg)
+{
+    repeat_voice(arg, ALERT_REPEAT_ALL);
 }
 
 void alert_rounds_begin(struct alert_thread *t)
 {
     t->round_timer = (struct loop_timer){ .fire = regular_tick, .arg = t };
     t->soon_timer = (struct loop_timer){ .fire = round_tick, .arg = t };
+    t->newcomer_timer = (struct loop_timer){ .fire = newcomer_tick, .arg = t };
     loop_timer_every(t->loop, &t->round_timer, NODE_CARD_MS);
     if (t->mesh && t->process->options->cluster_peers.n) { /* a jump before they are heard is one, too */
         t->clock_holds = mono_add(clock_mono(), CLOCK_FIRST_MS);
@@ -213,6 +224,8 @@ void alert_rounds_members(struct alert_thread *t, const struct claim_members *me
         first++;
     t->leads = first == members->self;
     alert_rounds_soon(t); /* whoever is new hears of this one */
+    if (t->soon_timer.fire)
+        loop_timer_in(t->loop, &t->newcomer_timer, NEWCOMER_MS);
 }
 
 void alert_rounds_end(struct alert_thread *t)
@@ -221,6 +234,7 @@ void alert_rounds_end(struct alert_thread *t)
         return;
     loop_timer_stop(t->loop, &t->round_timer);
     loop_timer_stop(t->loop, &t->soon_timer);
+    loop_timer_stop(t->loop, &t->newcomer_timer);
     t->soon_timer.fire = NULL;
     send_card(t, true);
 }

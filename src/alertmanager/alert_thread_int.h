@@ -41,7 +41,7 @@ struct alert_thread {
     struct history_log *history;
     struct event_lines events;
     bool begun; /* a configuration has come */
-    struct loop_timer round_timer, soon_timer; /* alert_rounds.c */
+    struct loop_timer round_timer, soon_timer, newcomer_timer; /* alert_rounds.c */
     struct node_cards *cards;
     mono_ms clock_holds;  /* until when the time that most replicas last agreed on does */
     bool clock_compared;  /* there has been such a time; before, it is this machine's at the start that holds */

@@ -262,11 +262,11 @@ void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t sou
     move_ends(k, now, ended, &n);
 }
 
-void keeper_repeat_ends(struct keeper *k, struct keeper_now now, uint64_t source)
+void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source, enum alert_repeat which)
 {
     uint32_t cursor = 0;
     for (bool more = true; more;) {
-        more = alert_store_repeat_ends(k->alerts, now.wall, source, &cursor, DISPATCH_ALERTS_MAX);
+        more = alert_store_repeat_voice(k->alerts, now.wall, source, which, &cursor, DISPATCH_ALERTS_MAX);
         note_alerts(k, now.wall, NULL, 0, true);
     }
 }

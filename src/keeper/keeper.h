@@ -165,8 +165,8 @@ void keeper_merge_alerts(struct keeper *k, struct keeper_now now, struct dispatc
 /* Who says that alerts fire, by a peer; and a source that is dead (alert/store.h, voices). */
 void keeper_hear_voices(struct keeper *k, struct keeper_now now, const struct alert_record *record);
 void keeper_silence_source(struct keeper *k, struct keeper_now now, uint64_t source);
-/* Now and then, for the source that only this node hears: alert_store_repeat_ends(). */
-void keeper_repeat_ends(struct keeper *k, struct keeper_now now, uint64_t source);
+/* Now and then, for the source that only this node hears: alert_store_repeat_voice(). */
+void keeper_repeat_voice(struct keeper *k, struct keeper_now now, uint64_t source, enum alert_repeat which);
 /* What a peer says under a key; bytes are taken over. Records have passed their replica's check. */
 void keeper_hear(struct keeper *k, struct keeper_now now, struct str key, struct buf *bytes);
 /* All that peers were asked for by NOTIFY_HEAR `id` has been heard. */

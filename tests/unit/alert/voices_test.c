@@ -217,12 +217,13 @@ static void what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it(
     assert_int_equal(say_pending(st, 50, 290), ALERT_RESENT); /* with the start that it had */
     assert_int_equal(say_pending(st, 60, 60), ALERT_OLDER);
     assert_int_equal(wire_time_cmp(s->ends_at, at(290)), 0);
-    assert_true(peer_hears(st, B, 70, 70)); /* it has no say any more */
+    const struct alert_voice_news *news = alert_store_voice_news(st);
+    assert_true(news->n == 2 && news->v[1].ends_at == wire_time_to_ms(at(60)));
+    assert_false(peer_hears(st, B, 70, 70)); /* nobody here has said that it ended */
     assert_int_equal(say_pending(st, 290, 530), ALERT_OLDER);
     assert_int_equal(alert_slot_state(s, at(290)), ALERT_RESOLVED);
     assert_int_equal(alert_store_restored(st, at(100), at(300)), 1);
-    assert_int_equal(say_pending(st, 290 + 3600, 5000), ALERT_OLDER);
-    assert_int_equal(say_pending(st, 289 + 3600, 5000), ALERT_CHANGED);
+    assert_int_equal(say_pending(st, 301, 540), ALERT_OLDER);
     alert_store_free(st);
 }
 

@@ -180,6 +180,12 @@ static void peers_hear_once_that_a_voice_begins(void **state)
     expect_news(&w, 2, 1);
     say(&w, 2, HOUR_MS);
     assert_int_equal(w.broadcasts, 1);
+    for (uint64_t source = THEIRS; source >= OURS; source--) { /* and again when somebody is new */
+        keeper_repeat_voice(w.k, now(&w), source, ALERT_REPEAT_ALL);
+        end_turn(&w);
+        assert_int_equal(w.broadcasts, source == OURS ? 2 : 1);
+    }
+    expect_news(&w, 0, 1);
     end(&w);
 }
 
@@ -213,8 +219,8 @@ static void an_end_is_said_again_as_long_as_another_voice_keeps_the_alert_firing
     for (int ended = 0; ended < 3; ended++) { /* nobody, this node's source, both */
         end_turn(&w);
         w.broadcasts = 0;
-        keeper_repeat_ends(w.k, now(&w), THEIRS);
-        keeper_repeat_ends(w.k, now(&w), OURS);
+        keeper_repeat_voice(w.k, now(&w), THEIRS, ALERT_REPEAT_ENDS);
+        keeper_repeat_voice(w.k, now(&w), OURS, ALERT_REPEAT_ENDS);
         end_turn(&w);
         assert_int_equal(w.broadcasts, ended == 1 ? 2 : 0);
         if (ended == 1)
