@@ -44,8 +44,8 @@ bool voices_hear(struct alert_voices **vs, wall_ms now, const struct voice_said 
     v->heard_at = now;
     v->ends_at = said->ends_at;
     v->here = said->here;
-    /* A voice that lasts is told again when half of what peers know of is over. */
-    bool news = said->here && (spoke != speaks || (speaks && (v->told - now) * 2 < said->ends_at - now));
+    /* A voice that lasts is told again when a third of what peers know of is over. Not half: a rule may speak only then, and next at the end. */
+    bool news = said->here && (spoke != speaks || (speaks && (v->told - now) * 3 < (said->ends_at - now) * 2));
     if (news || !said->here)
         v->told = said->ends_at;
     return news;

@@ -6,7 +6,7 @@
  *                        |  '-- `for` became longer ---'                          found: a new pending alert takes its place
  *                        '-- not found --> (nothing)
  *
- * A1  Firing and inactive alerts are told to the sink, again and again; pending ones are not. An inactive one stays for 15
+ * A1  Firing and inactive alerts are told to the sink, again and again; pending ones are not, but for A4. An inactive one stays for 15
  *     minutes so that whoever did not hear of its end does.
  * A2  Labels and annotations are rendered before the group is locked: templates may ask queries.
  * A3  While a state is not restored its series are not written: they are what it is restored from.
@@ -126,6 +126,7 @@ static void take_candidate(struct rule *r, const struct candidate *c, rule_time 
         labels_free(a->annotations);
         *a = pending(c->key, a->labels, c->annotations);
         a->active_at = now;
+        a->resumes = now < r->resumes_until;
     } else if (!labels_eq(a->annotations, c->annotations)) {
         labels_free(a->annotations);
         a->annotations = labels_dup(c->annotations);

@@ -128,6 +128,17 @@ static void peers_hear_of_beginnings_ends_and_of_what_lasts(void **state)
     alert_store_free(st);
 }
 
+/* With the defaults a rule speaks every second minute, a little late, and for four. */
+static void peers_hear_that_a_voice_lasts_well_before_it_runs_out(void **state)
+{
+    (void)state;
+    struct alert_store *st = new_store();
+    for (int64_t t = 0; t <= 600; t += 120)
+        (void)say(st, A, t + (t == 0), t + 240);
+    assert_int_equal(alert_store_voice_news(st)->n, 6);
+    alert_store_free(st);
+}
+
 static bool peer_hears(struct alert_store *st, uint64_t source, int64_t now, int64_t ends)
 {
     return alert_store_hear(
@@ -135,13 +146,13 @@ static bool peer_hears(struct alert_store *st, uint64_t source, int64_t now, int
         &(struct alert_voice){ labels_fingerprint((struct labels){ &name, 1 }), source, wire_time_to_ms(at(ends)) });
 }
 
-static void a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left(void **state)
+static void a_voice_is_told_again_when_a_third_of_what_peers_know_is_over(void **state)
 {
     (void)state;
     static const struct {
         int64_t now, ends;
         bool told;
-    } words[] = { { 0, 100, true }, { 50, 150, false }, { 51, 151, true },
+    } words[] = { { 0, 100, true }, { 33, 133, false }, { 34, 134, true },
                   { 60, 60, true }, { 61, 60, false },  { 62, 70, true } };
     struct alert_store *st = new_store();
     struct alert_voice_news *news = alert_store_voice_news(st);
@@ -346,7 +357,8 @@ int main(void)
         cmocka_unit_test(a_peer_that_has_not_heard_does_not_end_it),
         cmocka_unit_test(ends_that_cross_on_the_way_end_it),
         cmocka_unit_test(peers_hear_of_beginnings_ends_and_of_what_lasts),
-        cmocka_unit_test(a_voice_is_told_again_when_less_than_half_of_what_peers_know_is_left),
+        cmocka_unit_test(peers_hear_that_a_voice_lasts_well_before_it_runs_out),
+        cmocka_unit_test(a_voice_is_told_again_when_a_third_of_what_peers_know_is_over),
         cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
         cmocka_unit_test(a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause),
         cmocka_unit_test(what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it),
