@@ -230,7 +230,7 @@ OUTCOMES = [
     ("redirect/301/302", ", http_config: {follow_redirects: false}", False, "other"),
     ("loop", "", True, "other"), ("reset", "", True, "other"), ("noise", "", True, "other"),
     ("hang", ", timeout: 500ms", True, "other"), ("huge/200", "", False, None), ("huge/500", "", True, "serverError"),
-    ("endless", "", True, "other"),
+    ("endless", "", False, None),  # it has said 200
 ]
 
 
