@@ -16,7 +16,7 @@ NOT_RUN = {
     "./dev build": "the build that this test is part of",
     "./dev run": "installs and builds; what it shows then is run by the_demo_says_each_thing_once",
     "./dev test": "runs this test",
-    "./dev bench all --quick --alertmanager=PATH --prometheus=PATH --thanos=PATH": "takes minutes",
+    "./dev bench all --alertmanager=PATH --prometheus=PATH --thanos=PATH": "takes an hour",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
     "tar -xzf build/dist/tocsin-0.1.0-linux-amd64.tar.gz": "release_test unpacks one and starts it through such a link",
     "ln -s tocsin-0.1.0-linux-amd64/bin/tocsin alertmanager": "as above",
