@@ -47,6 +47,8 @@ struct replay {
     struct wal_times times;    /* of the log */
     uint64_t unknown_samples, unknown_histograms, unknown_exemplars, unknown_tombstones, unknown_metadata, unknown_markers;
     bool wbl;
+    struct buf marked_chunk;   /* the one that a marker names, and what is in it */
+    struct raw_samples marked_samples;
     bool lost_chunks;          /* a marker named a chunk that is not there */
     bool removed_chunks;       /* files of chunks were damaged */
     uint64_t *old_refs;        /* replaced by later ones of the same labels */
@@ -356,7 +358,30 @@ static void replay_ooo(struct replay *r, uint64_t ref, const struct raw_sample *
         wal_bounds_add(&r->seen_ooo, sample->t);
 }
 
-/* What was logged before a marker is in the chunk that it names. */
+/* Only what the chunk has, and nothing if it cannot be read: after a renewal of the log that was cut short, the samples
+ * before a marker are also the newest ones of the old log, which no chunk has. */
+static void drop_mapped(struct replay *r, struct raw_samples *late, uint64_t chunk_ref)
+{
+    struct encoded_chunk c = { 0 };
+    struct err ignored = { 0 };
+    struct raw_samples *mapped = &r->marked_samples;
+    mapped->n = 0;
+    if (!mapper_read(&r->h->mapper, chunk_ref, &r->marked_chunk, &c.encoding, &c.bytes, &ignored) ||
+        !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, &r->record.arena, mapped, &ignored))
+        return;
+    size_t kept = 0;
+    for (size_t i = 0, k = 0; i < late->n; i++) {
+        while (k < mapped->n && mapped->v[k].t < late->v[i].t)
+            k++;
+        if (k == mapped->n || mapped->v[k].t != late->v[i].t)
+            late->v[kept++] = late->v[i];
+    }
+    late->n = kept;
+    if (kept == 0)
+        raw_samples_deinit(late);
+}
+
+/* A marker names a chunk that samples before it went into. */
 static void replay_markers(struct replay *r)
 {
     for (size_t i = 0; i < r->record.n; i++) {
@@ -374,7 +399,7 @@ static void replay_markers(struct replay *r)
         for (size_t k = 0; !known && k < x->ooo_chunks_count; k++)
             known = x->ooo_chunks[k].ref == m->chunk_ref;
         if (known)
-            raw_samples_deinit(&x->ooo);
+            drop_mapped(r, &x->ooo, m->chunk_ref);
         else
             r->lost_chunks = true;
     }
@@ -654,6 +679,8 @@ bool head_replay(struct head *h, int64_t min_valid, struct err *err)
     map64_deinit(&r.sparse);
     wal_times_deinit(&r.times);
     record_deinit(&r.record);
+    buf_deinit(&r.marked_chunk);
+    raw_samples_deinit(&r.marked_samples);
     gauge_set(&h->stats.replay_seconds, stopwatch_seconds(w));
     return ok;
 }
