@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "crypto/aead.h"
 #include "gossip/alert_sync.h"
 #include "gossip/gossip_io.h"
 #include "io/clock_io.h"
@@ -40,6 +41,7 @@ struct mesh_thread {
 
     /* mesh side */
     bool closed;       /* who speaks here has a secret; fixed at start */
+    uint64_t run;      /* tells this process from earlier ones of its name; never 0 */
     uint64_t heard;    /* told to the alert thread when heard_timer fires */
     struct loop_timer heard_timer;
     struct map tocsin; /* struct tocsin_member by name: who understands our keys, while it is a member or keeps its turn */
@@ -61,6 +63,7 @@ struct tocsin_member {
     struct buf name;
     bool here; /* a member; else it failed a short time ago */
     uint64_t link; /* the source that its rules are when they tell by HTTP; 0: it has not said */
+    uint64_t run;  /* of its process; 0: it has not said since it became a member */
 };
 
 /* What the mesh side asks of the alert side. */
@@ -247,14 +250,22 @@ static void on_own_message(struct alert_thread *t, void *arg)
     request_free(r);
 }
 
-static void on_peer(struct alert_thread *t, void *arg)
+/* What its rules said dies with a process: the next one does not know it, and would never say that it has ended. */
+static void on_run_ended(struct alert_thread *t, void *arg)
 {
     struct request *r = arg;
     const uint64_t sources[] = { alert_source_of_node(buf_view(&r->key)), r->link };
-    for (size_t i = 0; !r->up && i < (r->link ? 2 : 1); i++) {
+    for (size_t i = 0; i < (r->link ? 2 : 1); i++) {
         keeper_silence_source(t->keeper, alert_thread_now(t), sources[i]);
         alert_thread_perform(t);
     }
+    request_free(r);
+}
+
+static void on_peer(struct alert_thread *t, void *arg)
+{
+    struct request *r = arg;
+    (void)t;
     const struct alert_sync_event ev = { .kind = r->up ? ALERT_SYNC_PEER_UP : ALERT_SYNC_PEER_DOWN,
                                          .name = buf_view(&r->key) };
     sync_step(r->m, &ev);
@@ -329,19 +340,32 @@ static void tell_link(struct mesh_thread *m, struct str to, bool asks)
     struct buf b = { 0 };
     uvarint_write(&b, own_link(m));
     uvarint_write(&b, asks);
+    uvarint_write(&b, m->run);
     buf_str(&b, mesh_thread_name(m));
     mesh_thread_send(m, to, STR(LINK_KEY), buf_view(&b));
     buf_deinit(&b);
 }
 
+static void end_run(struct mesh_thread *m, struct tocsin_member *of)
+{
+    struct request *r = request_new(m);
+    buf_str(&r->key, buf_view(&of->name));
+    r->link = of->link;
+    of->run = 0;
+    on_alert_side(r, on_run_ended);
+}
+
 static void hear_link(struct mesh_thread *m, struct str rest)
 {
-    uint64_t link, asks;
-    if (!uvarint_take(&rest, &link) || !uvarint_take(&rest, &asks))
+    uint64_t link, asks, run;
+    if (!uvarint_take(&rest, &link) || !uvarint_take(&rest, &asks) || !uvarint_take(&rest, &run))
         return;
     struct tocsin_member *from = map_get(&m->tocsin, rest);
     if (!from)
         return;
+    if (from->run && from->run != run) /* it was back before anybody missed it */
+        end_run(m, from);
+    from->run = run;
     from->link = link == own_link(m) ? 0 : link; /* replicas behind one address are one source, which lives on */
     if (asks)
         tell_link(m, rest, false);
@@ -399,10 +423,11 @@ static void member(void *arg, struct str name, bool joined, bool tocsin, bool is
     known->here = wanted;
     if (is_self)
         return;
+    if (!wanted)
+        end_run(m, known);
     struct request *r = request_new(m);
     buf_str(&r->key, name);
     r->up = wanted;
-    r->link = known->link;
     on_alert_side(r, on_peer);
     if (wanted)
         tell_link(m, name, true);
@@ -558,6 +583,8 @@ struct mesh_thread *mesh_thread_start(const struct process *p, const struct mesh
     struct mesh_thread *m = MEM_NEW(struct mesh_thread);
     m->process = p;
     m->o = *options;
+    crypto_random(&m->run, sizeof m->run);
+    m->run |= 1;
     lock_init(&m->lock);
     arena_init(&m->status_arena, ARENA_NO_LIMIT);
     arena_init(&m->record_arena, ARENA_NO_LIMIT);

@@ -139,6 +139,19 @@ def a_replica_that_is_back_learns_who_else_says_that_an_alert_fires():
         assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask("GET", "/api/v2/alerts"), c.sink.bodies()
 
 
+def what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed():
+    """The new process has never seen the alert, and tells no end. The old one's word would last for four minutes."""
+    with cluster(pending="0s") as c:
+        last = c.nodes[-1]
+        Page.event, Page.hidden_from = "ghost", ()
+        wait_for("it fires on all", lambda: c.sink.bodies() and all(n.holds("ghost") for n in c.nodes), 60, 0.1)
+        last.kill()
+        Page.event = None
+        last.begin()
+        wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
+
+
 if __name__ == "__main__":
     main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others,
-          a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, a_replica_that_is_back_learns_who_else_says_that_an_alert_fires])
+          a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, a_replica_that_is_back_learns_who_else_says_that_an_alert_fires,
+          what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed])
