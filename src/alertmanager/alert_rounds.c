@@ -217,15 +217,20 @@ void alert_rounds_soon(struct alert_thread *t)
         loop_timer_in(t->loop, &t->soon_timer, NODE_CARD_SOON_MS);
 }
 
+void alert_rounds_newcomer(struct alert_thread *t)
+{
+    alert_rounds_soon(t);
+    if (t->soon_timer.fire)
+        loop_timer_in(t->loop, &t->newcomer_timer, NEWCOMER_MS);
+}
+
 void alert_rounds_members(struct alert_thread *t, const struct claim_members *members)
 {
     size_t first = 0;
     while (first < members->self && (!members->v[first].claims || members->v[first].absent))
         first++;
     t->leads = first == members->self;
-    alert_rounds_soon(t); /* whoever is new hears of this one */
-    if (t->soon_timer.fire)
-        loop_timer_in(t->loop, &t->newcomer_timer, NEWCOMER_MS);
+    alert_rounds_newcomer(t);
 }
 
 void alert_rounds_end(struct alert_thread *t)

@@ -67,6 +67,7 @@ void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cl
 /* Rounds (alert_rounds.c): every 15 s the other replicas hear how this one is, and acknowledgements are looked after. */
 void alert_rounds_begin(struct alert_thread *t);
 void alert_rounds_soon(struct alert_thread *t); /* what others were told of this replica has changed, or an alert has ended */
+void alert_rounds_newcomer(struct alert_thread *t); /* whoever is new hears how this one is, and what its rules say */
 void alert_rounds_members(struct alert_thread *t, const struct claim_members *members);
 void alert_rounds_clock(struct alert_thread *t); /* another replica's clock was heard */
 void alert_rounds_end(struct alert_thread *t); /* says good-bye */

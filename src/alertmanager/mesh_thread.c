@@ -250,7 +250,7 @@ static void on_own_message(struct alert_thread *t, void *arg)
     request_free(r);
 }
 
-/* What its rules said dies with a process: the next one does not know it, and would never say that it has ended. */
+/* What its rules said dies with a process: the next one would never say that it has ended. Nor has that one heard what ours say. */
 static void on_run_ended(struct alert_thread *t, void *arg)
 {
     struct request *r = arg;
@@ -259,6 +259,7 @@ static void on_run_ended(struct alert_thread *t, void *arg)
         keeper_silence_source(t->keeper, alert_thread_now(t), sources[i]);
         alert_thread_perform(t);
     }
+    alert_rounds_newcomer(t);
     request_free(r);
 }
 

@@ -124,19 +124,23 @@ def a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
 
 
-def a_replica_that_is_back_learns_who_else_says_that_an_alert_fires():
+def a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.stop):
     """Its own rule ends, as it sees nothing any more. The others would not speak again for minutes."""
     with cluster(pending="0s") as c:
         first = c.nodes[0]
         Page.event, Page.hidden_from = "blind", ()
         wait_for("it fires on all", lambda: c.sink.bodies() and all(n.holds("blind") for n in c.nodes), 60, 0.1)
-        first.stop()
+        end(first)
         first.begin()
         wait_for("it has settled", lambda: first.status()["status"] == "ready" and first.holds("blind"), 60, 0.1)
         Page.hidden_from = [first.host]
         wait_for("its rule has ended", lambda: not first.holds("blind"), 30, 0.1)
         time.sleep(2 * c.peer_timeout)  # three of the group's intervals
         assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask("GET", "/api/v2/alerts"), c.sink.bodies()
+
+
+def so_does_one_that_was_killed_and_not_missed():
+    a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.kill)
 
 
 def what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed():
@@ -154,4 +158,4 @@ def what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_misse
 if __name__ == "__main__":
     main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others,
           a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, a_replica_that_is_back_learns_who_else_says_that_an_alert_fires,
-          what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed])
+          so_does_one_that_was_killed_and_not_missed, what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed])
