@@ -383,7 +383,7 @@ struct rules_thread *rules_thread_start(const struct rules_thread_options *optio
     r->apply_call = (struct loop_call){ .run = apply, .arg = r };
     r->refresh_call = (struct loop_call){ .run = refresh, .arg = r };
     r->stats = rule_stats_new(p->registry);
-    r->manager = rule_manager_new(r->stats, p->options->cluster_peers.n > 0);
+    r->manager = rule_manager_new(r->stats, r->o.sink, p->options->cluster_peers.n > 0);
     reload_add(p->reload, &(struct reload_participant){ .arg = r, .prepare = prepare, .commit = commit, .drop = drop });
     if (loop_thread_start(&r->thread, "rules", r->loop, err))
         return r;

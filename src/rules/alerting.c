@@ -251,6 +251,23 @@ static void tell(struct rule_eval *e)
         alert_sink_send(w->sink, specs, n);
 }
 
+void alerting_withdraw(const struct rule *r, const struct alert_sink *sink, rule_time now)
+{
+    size_t n = 0;
+    if (!sink || !sink->takes_pending || r->active.n == 0)
+        return;
+    struct alert_spec *specs = mem_alloc_array(r->active.n, sizeof *specs);
+    for (size_t i = 0; i < r->active.n; i++) {
+        const struct rule_alert *a = r->active.v[i];
+        if (a->state == RULE_FIRING || a->resumes)
+            specs[n++] = (struct alert_spec){ .labels = a->labels, .pending = true, .starts_at = rule_time_to_wire(a->active_at),
+                                              .ends_at = rule_time_to_wire(now) };
+    }
+    if (n)
+        alert_sink_send(sink, specs, n);
+    mem_free(specs);
+}
+
 /* ---- series ---- */
 
 /* Under the alert's labels lie the rule's as they are written, templates unrendered: where one gives nothing, upstream's series

@@ -32,6 +32,7 @@ struct schedule {
 
 struct rule_manager {
     struct rule_stats *stats;
+    const struct alert_sink *sink;
     bool has_peers;
     struct schedule **v; /* in force, by file and name */
     size_t n;
@@ -39,10 +40,11 @@ struct rule_manager {
     size_t old_count, old_capacity;
 };
 
-struct rule_manager *rule_manager_new(struct rule_stats *stats, bool has_peers)
+struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink, bool has_peers)
 {
     struct rule_manager *m = MEM_NEW(struct rule_manager);
     m->stats = stats;
+    m->sink = sink;
     m->has_peers = has_peers;
     return m;
 }
@@ -170,10 +172,19 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-static void succeed(struct schedule *old, struct schedule *s, rule_time now)
+/* Of a group that has had its last turn: the alerts that no successor has taken over. */
+static void withdraw(const struct rule_manager *m, const struct schedule *s, rule_time now)
+{
+    ASSERT(!s->working);
+    for (size_t i = 0; i < s->group->spec.rules_count; i++)
+        alerting_withdraw(&s->group->rules[i], m->sink, now);
+}
+
+static void succeed(const struct rule_manager *m, struct schedule *old, struct schedule *s, rule_time now)
 {
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
+    withdraw(m, old, now);
     s->waits = false;
     s->at = rule_turn_before(&s->group->spec, now);
 }
@@ -198,7 +209,7 @@ static struct schedule *replace(struct rule_manager *m, struct schedule *old, st
         s->waits = true;
         keep_old(m, old);
     } else {
-        succeed(old, s, now);
+        succeed(m, old, s, now);
         schedule_free(old);
     }
     return s;
@@ -208,6 +219,8 @@ static void remove_group(struct rule_manager *m, struct schedule *s, rule_time n
 {
     s->removed = true;
     s->removed_at = now;
+    if (!s->working)
+        withdraw(m, s, now);
     keep_old(m, s);
 }
 
@@ -303,10 +316,12 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
             continue;
         ASSERT(s->working);
         s->working = false;
-        if (s->held)
-            succeed(s, s->held, now);
-        else if (!s->retired)
+        if (s->held) {
+            succeed(m, s, s->held, now);
+        } else if (!s->retired) {
+            withdraw(m, s, now);
             forget_metrics(m, g);
+        }
         if (!s->removed || s->retired) {
             m->old[i] = m->old[--m->old_count];
             schedule_free(s);

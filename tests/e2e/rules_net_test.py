@@ -50,6 +50,7 @@ def cluster(*flags, pending="5s"):
     with open(rules, "w", encoding="ascii") as f:
         f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: %s}]}]" % pending)
     c.config = CONFIG.format(rules=rules, page=f"{NET}.1:{page.server_port}", hook=c.sink.url)
+    c.rules = rules
     c.nodes = [Replica(c, i, flags) for i in range(3)]
     try:
         c.start()
@@ -155,7 +156,25 @@ def what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_misse
         wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
 
 
+def a_rule_that_a_reload_removes_has_no_say_any_more():
+    """A rollout has reached two replicas when the alert ends: on one the group has another name, on the other the rule."""
+    with cluster(pending="0s") as c:
+        def told():
+            return [body["status"] for body in c.sink.bodies()]
+        Page.event, Page.hidden_from = "rollout", ()
+        wait_for("it fires on all", lambda: told() and all(n.holds("rollout") for n in c.nodes), 60, 0.1)
+        for node, names in zip(c.nodes, (("other", "Trouble"), ("g", "Other"))):
+            with open(c.rules, "w", encoding="ascii") as f:
+                f.write("groups: [{name: %s, rules: [{alert: %s, expr: trouble, for: 1h}]}]" % names)
+            node.signal(signal.SIGHUP)
+            wait_for(f"{node.name} has it pending", lambda n=node: [a["state"] for a in n.ask("GET", "/api/v1/alerts")["data"]["alerts"]] == ["pending"], 30, 0.1)
+        assert told() == ["firing"] and all(n.ask("GET", "/api/v2/alerts") for n in c.nodes), told()
+        Page.event = None
+        wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
+
+
 if __name__ == "__main__":
     main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others,
           a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, a_replica_that_is_back_learns_who_else_says_that_an_alert_fires,
-          so_does_one_that_was_killed_and_not_missed, what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed])
+          so_does_one_that_was_killed_and_not_missed, what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed,
+          a_rule_that_a_reload_removes_has_no_say_any_more])

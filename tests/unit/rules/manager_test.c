@@ -37,7 +37,7 @@ static void told(void *arg, const struct alert_spec *alerts, size_t n)
 
 static void begin(struct world *w)
 {
-    *w = (struct world){ .m = rule_manager_new(NULL, false), .store = memory_storage_new() };
+    *w = (struct world){ .m = rule_manager_new(NULL, NULL, false), .store = memory_storage_new() };
     w->sink = (struct alert_sink){ .arg = w, .send = told };
     w->rules = (struct rule_world){ .storage = w->store, .sink = &w->sink, .resend_ms = 60000, .grace_ms = 1000,
                                     .outage_tolerance_ms = 3600000 };
@@ -48,7 +48,7 @@ static void begin_counting(struct world *w)
     w->registry = metric_registry_new();
     w->stats = rule_stats_new(w->registry);
     rule_manager_free(w->m);
-    w->m = rule_manager_new(w->stats, false);
+    w->m = rule_manager_new(w->stats, NULL, false);
 }
 static void end(struct world *w)
 {
@@ -247,7 +247,7 @@ static void an_alert_that_is_kept_firing_survives_a_restart(void **state)
     struct wire_time since = w.starts_at;
 
     rule_manager_free(w.m);
-    w.m = rule_manager_new(NULL, false);
+    w.m = rule_manager_new(NULL, NULL, false);
     w.told = 0;
     apply(&w, START + 80 * SECOND, &rule, 1);
     run_until(&w, START + 130 * SECOND);
@@ -400,7 +400,7 @@ static void among_peers_a_group_that_slept_waits_for_new_samples_once(void **sta
     struct rule_work work;
     begin_counting(&w);
     rule_manager_free(w.m);
-    w.m = rule_manager_new(w.stats, true);
+    w.m = rule_manager_new(w.stats, NULL, true);
     apply(&w, START, &(struct shape)RECORDS("g", "r", "1"), 1);
     const rule_time first = rule_manager_deadline(w.m);
     finish(&w, first + 9 * SECOND, take(&w, first + 9 * SECOND)); /* late, but none was missed */
@@ -431,7 +431,7 @@ static void among_peers_a_start_waits_an_interval_and_a_second_and_a_reload_does
         struct world w;
         begin_counting(&w);
         rule_manager_free(w.m);
-        w.m = rule_manager_new(w.stats, rows[i].has_peers);
+        w.m = rule_manager_new(w.stats, NULL, rows[i].has_peers);
         apply(&w, rows[i].start, &(struct shape){ .group = "g", .name = "r", .expr = "1", .restores = rows[i].restores }, 1);
         run_until(&w, rows[i].first);
         assert_true(w.evaluated == 1 && w.last_at == rows[i].first);
