@@ -560,6 +560,39 @@ static void a_removed_group_is_retired_two_intervals_later_and_once(void **state
     end(&w);
 }
 
+static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn(void **state)
+{
+    static const struct {
+        const char *group, *name;
+        bool takes_pending;
+        size_t withdrawn;
+    } rows[] = { { "g", "A", true, 0 }, { "g", "B", true, 1 }, { "h", "A", true, 1 }, { "h", "A", false, 0 } };
+    (void)state;
+    for (size_t i = 0; i < 2 * ARRAY_LEN(rows); i++) {
+        struct world w;
+        struct rule_work work;
+        bool working = i % 2;
+        begin(&w);
+        w.sink.takes_pending = rows[i / 2].takes_pending;
+        rule_manager_free(w.m);
+        w.m = rule_manager_new(NULL, &w.sink, true);
+        apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
+        rule_time t = rule_manager_deadline(w.m);
+        assert_true(rule_manager_next(w.m, t, &work));
+        do_work(&w, &work);
+        if (!working)
+            rule_manager_done(w.m, t, work.group);
+        apply(&w, t + SECOND, &(struct shape){ rows[i / 2].group, rows[i / 2].name, "vector(2)", .is_alert = true }, 1);
+        if (working) {
+            assert_int_equal(w.told, 1);
+            rule_manager_done(w.m, t + SECOND, work.group);
+        }
+        assert_int_equal(w.told, 1 + rows[i / 2].withdrawn);
+        assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire(t + SECOND)) == 0, rows[i / 2].withdrawn);
+        end(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -581,6 +614,7 @@ int main(void)
         cmocka_unit_test(a_group_that_did_not_change_goes_on_as_it_is),
         cmocka_unit_test(a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one),
         cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
+        cmocka_unit_test(alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
