@@ -137,25 +137,26 @@ static void take_candidate(struct rule *r, const struct candidate *c, rule_time 
 
 /* ---- from one state to the next ---- */
 
-static bool keeps_firing(const struct rule *r, struct rule_alert *a, rule_time now)
+static bool keeps_firing(const struct rule *r, struct rule_alert *a, const struct rule_turn *turn)
 {
     if (a->state != RULE_FIRING || r->spec.keep_firing_ms <= 0)
         return false;
     if (a->keep_firing_since == RULE_NEVER)
-        a->keep_firing_since = now;
-    return now - a->keep_firing_since < r->spec.keep_firing_ms * RULE_NS_PER_MS;
+        a->keep_firing_since = turn->at - turn->slept_ns;
+    return turn->at - a->keep_firing_since < r->spec.keep_firing_ms * RULE_NS_PER_MS;
 }
 
 /* The only place that changes a state. False: the alert is to be forgotten. */
-static bool alert_step(const struct rule *r, struct rule_alert *a, rule_time now)
+static bool alert_step(const struct rule *r, struct rule_alert *a, const struct rule_turn *turn)
 {
+    rule_time now = turn->at;
     int64_t for_ns = r->spec.for_ms * RULE_NS_PER_MS;
     bool found = a->found;
     ASSERT(!found || a->state != RULE_INACTIVE); /* a pending one has taken its place */
     a->found = false;
     if (found) {
         a->keep_firing_since = RULE_NEVER;
-    } else if (!keeps_firing(r, a, now)) {
+    } else if (!keeps_firing(r, a, turn)) {
         bool forgotten = a->state == (a->resumes ? RULE_INACTIVE : RULE_PENDING) || /* A4 */
                          (a->resolved_at != RULE_NEVER && now - a->resolved_at > INACTIVE_KEPT_NS);
         if (a->state != RULE_INACTIVE)
@@ -176,13 +177,13 @@ static bool alert_step(const struct rule *r, struct rule_alert *a, rule_time now
 }
 
 /* How many are pending or firing now. */
-static size_t step_all(struct rule *r, rule_time now)
+static size_t step_all(struct rule *r, const struct rule_turn *turn)
 {
     struct active_alerts *set = &r->active;
     size_t kept = 0, active = 0;
     for (size_t i = 0; i < set->n; i++) {
         struct rule_alert *a = set->v[i];
-        if (alert_step(r, a, now)) {
+        if (alert_step(r, a, turn)) {
             active += a->state != RULE_INACTIVE;
             set->v[kept++] = a;
         } else {
@@ -311,7 +312,7 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
     lock_take(&e->group->lock);
     for (size_t i = 0; i < found->n; i++)
         take_candidate(r, &c[i], now);
-    size_t active = step_all(r, now);
+    size_t active = step_all(r, e->turn);
     if (limit && active > limit)
         alerting_deinit(r);
     lock_give(&e->group->lock);

@@ -24,6 +24,7 @@ struct schedule {
     bool working;
     bool behind;              /* for its own work, or it has been waited for: its next turn is taken however late */
     rule_time blind_until;    /* turns before it pass */
+    int64_t slept_turns;      /* since the last that it took */
     struct schedule *held;    /* its successor, which waits for it */
     bool waits;               /* it is such a successor */
     bool removed, retired;    /* retired: its series have ended */
@@ -112,13 +113,20 @@ static bool take_turn(struct schedule *s, bool has_peers, rule_time now, struct 
     int64_t turns = (now - s->at) / interval;
     s->at += turns * interval;
     ASSERT(s->at <= now); /* M2 */
-    if (has_peers && turns > 1 && !s->behind)
+    bool slept = has_peers && turns > 1 && !s->behind;
+    if (slept)
         s->blind_until = now + RULE_NS_PER_SECOND;
+    if (slept || s->slept_turns)
+        s->slept_turns += turns;
     s->behind = true;
     s->working = s->at >= s->blind_until;
     if (s->working || turns > 1)
         stats_scheduled(s->group, (size_t)turns, (size_t)turns - s->working);
     *out = (struct rule_work){ .group = s->group, .turn = { .at = s->at, .now = now } };
+    if (s->working && s->slept_turns) {
+        out->turn.slept_ns = (s->slept_turns - 1) * interval;
+        s->slept_turns = 0;
+    }
     return s->working;
 }
 

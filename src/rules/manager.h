@@ -23,7 +23,8 @@ rule_time rule_turn_before(const struct rule_group_spec *g, rule_time now);
 struct rule_manager;
 /* sink, which may be NULL, outlives the manager: it hears, on the caller's thread, which alerts' rules a reload has removed.
  * has_peers: a group that has slept through a turn lets the next second's pass as well, and so do those of a start until its first
- * scrapes are likely in. They would see only the samples from before, and fire again what the peers have seen end meanwhile. */
+ * scrapes are likely in. They would see only the samples from before, and fire again what the peers have seen end meanwhile.
+ * The sleep counts toward keep_firing_for, for the same reason. */
 struct rule_manager *rule_manager_new(struct rule_stats *stats, const struct alert_sink *sink, bool has_peers);
 void rule_manager_free(struct rule_manager *m); /* nothing is being worked on; NULL is fine */
 

@@ -121,6 +121,7 @@ struct rule_world {
 struct rule_turn {
     rule_time at;  /* the instant that is asked for */
     rule_time now; /* by the clock: when it happens */
+    int64_t slept_ns; /* from the first turn that it slept through, among peers; what is gone now may have been gone then */
 };
 
 /* ---- groups ---- */

@@ -593,6 +593,28 @@ static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_tur
     }
 }
 
+static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
+{
+    (void)state;
+    for (int has_peers = 0; has_peers < 2; has_peers++) {
+        struct world w;
+        struct rule_work work;
+        begin(&w);
+        rule_manager_free(w.m);
+        w.m = rule_manager_new(NULL, NULL, has_peers);
+        apply(&w, START, &(struct shape){ "g", "A", "vector(time()) < 1000015", .keep_ms = 100000, .is_alert = true }, 1);
+        run_until(&w, START + 15 * SECOND - 1);
+        const rule_time missed = rule_manager_deadline(w.m), woke = missed + 50 * SECOND;
+        if (rule_manager_next(w.m, woke, &work)) {
+            do_work(&w, &work);
+            rule_manager_done(w.m, woke, work.group);
+        }
+        run_until(&w, woke + 200 * SECOND);
+        assert_int_equal(wire_time_cmp(w.ends_at, rule_time_to_wire((has_peers ? missed : woke) + 100 * SECOND)), 0);
+        end(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -615,6 +637,7 @@ int main(void)
         cmocka_unit_test(a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one),
         cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
         cmocka_unit_test(alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn),
+        cmocka_unit_test(among_peers_a_sleep_counts_toward_keep_firing_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
