@@ -161,7 +161,7 @@ int main(int argc, char **argv)
             scrape(st, lines, n, t, &r);
         for (int g = 0; g < GROUPS; g++) {
             double before = cpu();
-            rule_group_evaluate(groups[g], &world, &(struct rule_turn){ t * RULE_NS_PER_MS, t * RULE_NS_PER_MS });
+            rule_group_evaluate(groups[g], &world, &(struct rule_turn){ .at = t * RULE_NS_PER_MS, .now = t * RULE_NS_PER_MS });
             if (round >= 2) {
                 rules_s += cpu() - before;
                 kinds_s[g >= GROUPS / 2] += cpu() - before;

@@ -364,7 +364,7 @@ static void restore_case(const json_t *value, size_t line, void *arg)
         (double)shared_get_int(value, "stored_active_at", 0));
     int64_t at = shared_get_int(value, "restore_at", 0);
     for (int64_t t = at - 1; t <= at; t++) {
-        const struct rule_turn turn = { t * RULE_NS_PER_SECOND, t * RULE_NS_PER_SECOND };
+        const struct rule_turn turn = { .at = t * RULE_NS_PER_SECOND, .now = t * RULE_NS_PER_SECOND };
         rule_group_evaluate(r.groups[0], &r.world, &turn);
     }
     rule_time got = RULE_NEVER;

@@ -343,7 +343,7 @@ static void run_turns(struct sim *s, bool verbose)
         if (one_in(s, 4))
             scrape(s, s->now - INTERVAL / 2, with_late);
         scrape(s, s->now - (one_in(s, 3) ? 2 * below(s, 1000) : 0), with_late);
-        rule_group_evaluate(g, &w, &(struct rule_turn){ s->now * RULE_NS_PER_MS, s->now * RULE_NS_PER_MS });
+        rule_group_evaluate(g, &w, &(struct rule_turn){ .at = s->now * RULE_NS_PER_MS, .now = s->now * RULE_NS_PER_MS });
         compare(s, s->now - query_offset_ms);
         if (with_deletions && one_in(s, 15))
             delete_some(s);

@@ -38,7 +38,7 @@ static void check(const struct rule_spec *rules, size_t n, const char *want)
                                                                       .rules_count = n }, &err);
     const struct rule_world w = { .storage = st, .arg = &o, .query_begins = note, .side_by_side = last_first };
     assert_non_null(g);
-    rule_group_evaluate(g, &w, &(struct rule_turn){ 0, 0 });
+    rule_group_evaluate(g, &w, &(struct rule_turn){ .at = 0, .now = 0 });
     assert_string_equal(o.text.p, want);
     rule_group_release(g);
     memory_storage_free(st);

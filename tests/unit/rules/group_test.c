@@ -80,7 +80,7 @@ static void turns_give(struct rule_world w, bool of_api, const char *const *text
     w.storage = memory_storage_new();
     for (rule_time at = RULE_NS_PER_SECOND; at <= 2 * RULE_NS_PER_SECOND; at += RULE_NS_PER_SECOND) {
         struct buf got = { 0 };
-        rule_group_evaluate(g, &w, &(struct rule_turn){ at, at });
+        rule_group_evaluate(g, &w, &(struct rule_turn){ .at = at, .now = at });
         rule_group_read(g, &(struct rule_reader){ .arg = &got, .rule = see });
         assert_string_equal(got.p, want);
         buf_deinit(&got);
@@ -191,7 +191,7 @@ static void a_rule_sees_all_of_a_scrape_or_nothing(void **state)
     struct rule_group *g = group_of(&(struct rule_group_spec){ .name = STR("g"), .rules = rules, .rules_count = ARRAY_LEN(rules) });
     size_t alerts = 0;
     for (rule_time at = RULE_NS_PER_SECOND; at <= 3 * RULE_NS_PER_SECOND; at += RULE_NS_PER_SECOND) {
-        rule_group_evaluate(g, &w, &(struct rule_turn){ at, at });
+        rule_group_evaluate(g, &w, &(struct rule_turn){ .at = at, .now = at });
         rule_group_read(g, &(struct rule_reader){ .arg = &alerts, .rule = count_alerts });
     }
     assert_int_equal(alerts, 0);

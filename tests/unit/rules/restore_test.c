@@ -82,7 +82,7 @@ static enum rule_state evaluate(struct stores *s, int64_t step, double x)
 {
     const struct label name = { STR("__name__"), STR("x") };
     const struct labels ls = { &name, 1 };
-    const struct rule_turn turn = { step * STEP_MS * RULE_NS_PER_MS, step * STEP_MS * RULE_NS_PER_MS };
+    const struct rule_turn turn = { .at = step * STEP_MS * RULE_NS_PER_MS, .now = step * STEP_MS * RULE_NS_PER_MS };
     enum rule_state state = RULE_UNKNOWN;
     const struct rule_reader reader = { .arg = &state, .rule = see };
     struct appender *a;
