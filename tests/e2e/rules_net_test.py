@@ -43,6 +43,7 @@ class Replica(NetNode):
 
 @contextlib.contextmanager
 def cluster(*flags, pending="5s"):
+    Page.event, Page.hidden_from = None, ()
     c, rules = NetCluster(3, start=False), os.path.join(scratch(), "rules.yml")
     page = http.server.ThreadingHTTPServer((f"{NET}.1", 0), Page)
     page.handle_error = lambda *_: None  # its clients are killed
