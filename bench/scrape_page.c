@@ -53,7 +53,7 @@ struct bench {
     struct scrape_config config;
     struct scrape_stats stats;
     struct label labels[TARGETS][2];
-    char instances[TARGETS][16];
+    char instances[TARGETS][32];
     struct scrape_cache caches[TARGETS];
     struct intake intake;
     wall_ms t;

@@ -449,7 +449,9 @@ static mono_ms trying_until(const struct notifier *nt, uint64_t key)
     return (mono_ms){ 0 };
 }
 
-/* Is this node about to try, and in line before the one who asks? Without a lender to decide, the order does. */
+/* Is this node about to try, and in line before the one who asks? Without a lender to decide, the order does. Each asks its last
+ * ASK_GAP_FIRST before it tries: who is not told "busy" here is trying by the time of this node's last question. */
+_Static_assert(RETRY_LEAD_MS > 2 * ASK_GAP_FIRST_MS, "else two can pass each other unheard");
 static bool goes_before(const struct notifier *nt, mono_ms now, const struct claim_message *m)
 {
     const struct claim_members *members = &nt->members;
@@ -457,7 +459,7 @@ static bool goes_before(const struct notifier *nt, mono_ms now, const struct cla
         return false;
     for (const struct run *t = map64_get(&nt->by_claim, m->key); t; t = t->same)
         if (!t->over && !t->attempt && (mono_before(now, t->go_until) ||
-                                        (t->serial && !mono_before(mono_add(now, ASK_GAP_FIRST_MS), own_time(t)))))
+                                        (t->serial && !mono_before(mono_add(now, RETRY_LEAD_MS), own_time(t)))))
             return true;
     return false;
 }
@@ -494,7 +496,7 @@ static void answer(struct notifier *nt, mono_ms now, const struct claim_message 
         if (is_back(nt, now))
             look_round(nt, m, out);
     } else if (!mono_before(now, until) && goes_before(nt, now, m)) {
-        until = mono_add(now, 2 * ASK_GAP_FIRST_MS); /* by then it is trying, and says so */
+        until = mono_add(now, 2 * ASK_GAP_FIRST_MS); /* before the question after that is over, it is trying, and says so */
     }
     if (mono_before(now, until))
         say(nt, CLAIM_BUSY, m->key, m->serial, (uint32_t)clamp(until.ms - now.ms, 0, CLAIM_WAIT_MAX), WIRE_TIME_ZERO, m->holder, out);

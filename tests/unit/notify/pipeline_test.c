@@ -1569,7 +1569,7 @@ static void who_is_about_to_try_says_so_to_those_behind_it(void **state)
     (void)state;
     struct world w;
     begin_as(&w, 1);
-    advance(&w, 14899);
+    advance(&w, 14749);
     mark(&w);
     hear(&w, from("c", CLAIM_DUE, 7));
     advance(&w, 1);
@@ -1577,8 +1577,48 @@ static void who_is_about_to_try_says_so_to_those_behind_it(void **state)
     hear(&w, from("c", CLAIM_DUE, 9));
     advance(&w, 1100);
     hear(&w, from("a", CLAIM_DUE, 10));
-    EXPECT(&w, "@1 due 1; busy 9 to c for 200; @101 attempt 1; @1101 busy 10 to a for 13500");
+    EXPECT(&w, "@1 busy 9 to c for 200; @151 due 1; @251 attempt 1; @1101 busy 10 to a for 13650");
     end(&w);
+}
+
+/* Gives `to` what `from` has asked or answered since its count was *told. */
+static void pass_claim(struct world *from, const char *name, size_t *told, struct world *to)
+{
+    struct claim_message m = from->last_claim;
+    if (*told == from->claims)
+        return;
+    assert_int_equal(++*told, from->claims);
+    m.holder = str_c(name);
+    hear(to, m);
+}
+
+/* Neither back-off knows of the other. A word takes a millisecond, the receiver longer than all of this. */
+static void with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie(void **state)
+{
+    (void)state;
+    for (int64_t apart_ms = -400; apart_ms <= 400; apart_ms += 7) {
+        struct world w[2];
+        size_t told[2];
+        for (size_t i = 0; i < 2; i++) {
+            struct run *r = &begin_as(&w[i], 1 + i)->runs[0];
+            advance(&w[i], 15000 * (int64_t)(1 + i));
+            answer(&w[i], 0, SEND_RETRY, "down");
+            r->next_at = mono_add(w[i].now, i ? 1000 + apart_ms : 1000);
+            notify_wake_twins(w[i].nt, r->claim);
+            advance(&w[i], 0);
+            told[i] = w[i].claims;
+        }
+        for (int ms = 0; ms < 2000; ms++)
+            for (size_t i = 0; i < 2; i++) {
+                pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
+                advance(&w[i], 1);
+                pass_claim(&w[i], i ? "c" : "b", &told[i], &w[!i]);
+            }
+        if (w[0].attempts_count + w[1].attempts_count != 3)
+            fail_msg("%lld ms apart: %zu and %zu attempts", (long long)apart_ms, w[0].attempts_count, w[1].attempts_count);
+        end(&w[0]);
+        end(&w[1]);
+    }
 }
 
 static void a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds(void **state)
@@ -2604,10 +2644,11 @@ static void a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_ag
     end(&w);
 }
 
-static void who_may_try_when_its_back_off_ends_says_so_until_it_is_held_or_overtaken(void **state)
+static void who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken(void **state)
 {
     (void)state;
-    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2", "@0 due 3", "@0 due 3" };
+    static const char *const then[] = { "@0 busy 7 to c for 200; @250 attempt 2", "@0 due 3; busy 7 to c for 200",
+                                        "@0 due 3; busy 7 to c for 200" };
     for (size_t i = 0; i < ARRAY_LEN(then); i++) {
         struct world w;
         struct claim_message question = from("c", CLAIM_DUE, 7);
@@ -2992,6 +3033,7 @@ int main(void)
         cmocka_unit_test(the_own_time_follows_the_position_down_but_not_up),
         cmocka_unit_test(when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
         cmocka_unit_test(who_is_about_to_try_says_so_to_those_behind_it),
+        cmocka_unit_test(with_the_lender_dead_only_one_of_two_retries_is_made_however_they_lie),
         cmocka_unit_test(a_turn_is_lent_for_four_times_what_the_receiver_takes_within_bounds),
         cmocka_unit_test(an_attempt_is_overdue_by_what_the_receiver_usually_takes),
         cmocka_unit_test(without_a_peer_timeout_an_attempt_has_upstreams),
@@ -3035,7 +3077,7 @@ int main(void)
         cmocka_unit_test(a_flush_that_is_freed_in_flight_is_counted_no_more_and_the_log_outlives_the_notifier),
         cmocka_unit_test(a_run_is_charged_by_the_alerts_that_it_looks_at),
         cmocka_unit_test(a_turn_that_runs_out_while_the_notification_is_built_is_asked_for_again),
-        cmocka_unit_test(who_may_try_when_its_back_off_ends_says_so_until_it_is_held_or_overtaken),
+        cmocka_unit_test(who_may_try_when_its_back_off_ends_says_so_and_asks_anew_if_held_or_overtaken),
         cmocka_unit_test(an_entry_from_a_clock_that_is_ahead_makes_a_run_look_again_only_once),
         cmocka_unit_test(a_reload_forgets_how_long_receivers_take_only_if_there_are_more_than_4096),
         cmocka_unit_test(what_is_over_is_not_woken_and_what_waits_behind_it_is),
