@@ -97,6 +97,8 @@ void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
     write_text(out, t->route_id);
     buf_le64(out, t->labels);
     write_time(out, t->due);
+    if (t->config)
+        buf_le64(out, t->config);
 }
 
 void alert_record_write_saved(struct buf *out, struct wire_time at)
@@ -191,7 +193,13 @@ static bool take_timer(struct str *rest, struct alert_timer *t)
     t->flushed = flags & FLAG;
     t->labels = get_le64(rest->p);
     *rest = str_from(*rest, 8);
-    return take_time(rest, &t->due);
+    if (!take_time(rest, &t->due))
+        return false;
+    if (rest->n >= 8) {
+        t->config = get_le64(rest->p);
+        *rest = str_from(*rest, 8);
+    }
+    return true;
 }
 
 bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *r, struct err *err)

@@ -32,6 +32,7 @@ struct alert_timer {
     fingerprint labels;
     struct wire_time due; /* WIRE_TIME_ZERO: the group is gone */
     bool flushed; /* it has been flushed before: new alerts wait for group_interval, not for group_wait */
+    uint64_t config; /* hash of the configuration under which it was set; 0: not known */
 };
 struct alert_sums { /* CRC-32C */
     uint32_t silences, nflog;

@@ -354,7 +354,7 @@ static void configure(struct alert_thread *t, struct alert_mail *m)
         t->applying->applied(t->applying->arg);
     mail_free(t->applying);
     t->applying = m;
-    t->config_hash = (uint64_t)generation_of(m->config->receivers)->config->hash;
+    t->config_hash = m->config->hash;
     alert_rounds_soon(t);
     if (t->recorder && !t->begun) /* not before: it would find no outputs */
         events_startup(&t->events, clock_agreed(), STR(VERSION_OF_ALERTMANAGER), STR("(tocsin)"));

@@ -145,6 +145,7 @@ struct generation *generation_new(struct config *config, const struct generation
     g->dispatch.routes = g->routes;
     g->dispatch.receivers = &g->receivers;
     g->dispatch.resolve_timeout_ms = config->global.resolve_timeout_ms;
+    g->dispatch.hash = (uint64_t)config->hash;
     return g;
 }
 

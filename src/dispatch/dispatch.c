@@ -498,7 +498,7 @@ void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
         return;
     }
     struct restored_timer *t = MEM_NEW(struct restored_timer);
-    *t = (struct restored_timer){ .due = timer->due, .flushed = timer->flushed };
+    *t = (struct restored_timer){ .due = timer->due, .flushed = timer->flushed, .config = timer->config };
     mem_free(map64_put(&d->timers_restored, id, t));
 }
 
@@ -510,7 +510,7 @@ bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire
         const struct group *g = d->groups[(*cursor)++];
         ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
         mono_ms tick = g->due ? g->tick : g->flush || g->failed ? now : g->timer.deadline;
-        struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms), g->flushed };
+        struct alert_timer t = { g->route->id, g->fp, wire_time_add_ms(wall, tick.ms - now.ms), g->flushed, d->config.hash };
         buf_reset(&record);
         alert_record_write_timer(&record, &t);
         alert_snapshot_add(out, buf_view(&record));

@@ -53,6 +53,7 @@ struct dispatch_config {
     const struct inhibit_rule *rules;
     size_t rules_count;
     int64_t resolve_timeout_ms;         /* the grace of held alerts */
+    uint64_t hash;                      /* of its text: a start with another one is a reload, too */
 };
 
 struct dispatch_stats {

@@ -117,6 +117,7 @@ struct restored_timer {
     struct wire_time due;
     bool flushed;
     bool reload; /* of the configuration before, in this process */
+    uint64_t config; /* else: alert_timer.config */
 };
 
 /* ---- group.c ---- */

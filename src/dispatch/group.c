@@ -87,7 +87,8 @@ uint64_t dispatch_group_id(struct str route_id, fingerprint labels)
 }
 
 /* The timer that the group had before the restart or reload, if it is known. It never waits longer than a new one would, and
- * after a reload, which may have given it another receiver or a shorter group_wait, not longer than upstream lets it. */
+ * after a reload or a start with another configuration, which may have given it another receiver, lifted a mute or shortened
+ * group_wait, not longer than upstream lets it. */
 static bool take_restored(struct dispatch *d, struct group *g, const struct alert_slot *first, mono_ms *tick)
 {
     struct restored_timer *t = map64_remove(&d->timers_restored, g->id);
@@ -96,7 +97,7 @@ static bool take_restored(struct dispatch *d, struct group *g, const struct aler
     int64_t ahead_ms = wire_time_sub_ns(t->due, d->wall) / 1000000;
     int64_t longest_ms = t->flushed ? g->route->group_interval_ms : g->route->group_wait_ms;
     *tick = ahead_ms > 0 ? mono_add(d->now, ahead_ms < longest_ms ? ahead_ms : longest_ms) : d->now;
-    if (t->reload && (t->flushed || ahead_ms > longest_ms))
+    if ((t->reload || t->config != d->config.hash) && (t->flushed || ahead_ms > longest_ms))
         *tick = mono_min(*tick, first_tick(d, g->route, first));
     g->flushed = t->flushed;
     g->has_beat = !t->reload && ahead_ms <= longest_ms;
@@ -111,7 +112,7 @@ static void tell_timer(struct dispatch *d, const struct group *g, bool gone)
     ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 */
     mono_ms due = g->due ? g->tick : g->timer.deadline;
     const struct alert_timer t = { g->route->id, g->fp, gone ? WIRE_TIME_ZERO : wire_time_add_ms(d->wall, due.ms - d->now.ms),
-                                   g->flushed };
+                                   g->flushed, d->config.hash };
     buf_reset(&d->text);
     alert_record_write_timer(&d->text, &t);
     alert_snapshot_add(&d->timer_news, buf_view(&d->text));
@@ -202,7 +203,7 @@ void dispatch_group_let_go(struct dispatch *d, struct group *g)
 {
     ASSERT(g->members.count > 0); /* G4 */
     struct restored_timer *t = MEM_NEW(struct restored_timer);
-    *t = (struct restored_timer){ wire_time_add_ms(d->wall, g->tick.ms - d->now.ms), g->flushed, true };
+    *t = (struct restored_timer){ .due = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms), .flushed = g->flushed, .reload = true };
     mem_free(map64_put(&d->timers_restored, g->id, t));
     struct member_at at = { 0 };
     struct alert_slot *s;
@@ -320,9 +321,9 @@ void dispatch_group_start_flush(struct dispatch *d, struct group *g)
     const struct route *r = g->route;
     g->due = false;
     g->flushed = true;
-    int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms : 0; /* G5 */
+    int64_t late_ms = g->has_beat && d->has_peers ? (d->now.ms - g->beat.ms) % r->group_interval_ms : 0; /* G5; < 0: early */
     g->has_beat = false;
-    timer_arm(&d->timers, &g->timer, mono_add(d->now, r->group_interval_ms - (late_ms > 0 ? late_ms : 0)));
+    timer_arm(&d->timers, &g->timer, mono_add(d->now, late_ms < 0 ? -late_ms : r->group_interval_ms - late_ms));
     struct notify_alert *alerts = mem_alloc_array(g->members.count, sizeof *alerts);
     size_t n = 0;
     struct member_at at = { 0 };

@@ -168,6 +168,28 @@ def alerts_come_back_as_they_were():
         again.kill()
 
 
+def a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers():
+    for end in (Process.stop, Process.kill):
+        sink = Sink()
+        config = (GROUPED % sink.url + "- name: none\n").replace("group_interval: 1s", "group_interval: 1h").replace("'...'", "alertname")
+        server = Server(config.replace("receiver: hook", "receiver: none"), extra=["--log.level=debug"])
+        post_alerts(server.port, alert("Lost", {"n": "1"}, ends=FAR))
+        wait_for("it goes nowhere", lambda: "flushing" in server.output())
+        all_is_written(server)
+        end(server)
+        server = Server(config, storage=server.folder)
+        wait_for("it is paged", lambda: samples(server.port)['alertmanager_notifications_total{integration="webhook"}'] and sink.calls, 10)
+        post_alerts(server.port, alert("Lost", {"n": "2"}, ends=FAR))
+        wait_for("and logged", lambda: samples(server.port)['alertmanager_notification_requests_total{integration="webhook"}'] == 1)
+        all_is_written(server)
+        end(server)
+        server = Server(config, storage=server.folder)
+        post_alerts(server.port, alert("Barrier", ends=FAR))
+        wait_for("a later group is paged", lambda: len(sink.calls) >= 2)
+        assert [b["groupLabels"]["alertname"] for b in sink.bodies()] == ["Lost", "Barrier"]
+        server.kill()
+
+
 def a_resolution_while_the_process_was_dead_is_still_told():
     for end in (Process.stop, Process.kill):
         sink = Sink()
@@ -308,6 +330,7 @@ def a_full_disk_is_said_and_survived():
 
 if __name__ == "__main__":
     main([what_was_acknowledged_survives_kill_9, alerts_come_back_as_they_were,
+          a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers,
           a_resolution_while_the_process_was_dead_is_still_told,
           a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed,
           a_directory_goes_between_tocsin_and_debians_alertmanager_and_back, a_full_disk_is_said_and_survived])

@@ -132,7 +132,7 @@ struct dispatch_config alert_world_read(const char *yaml)
     struct route_tree *tree = route_tree_new(c->route, &env, &err);
     if (!tree)
         die("routes", &err);
-    return (struct dispatch_config){ tree, &m->receivers, rules, c->inhibit_rules_count, 5 * 60 * 1000 };
+    return (struct dispatch_config){ tree, &m->receivers, rules, c->inhibit_rules_count, 5 * 60 * 1000, 0 };
 }
 
 void alert_world_configure(struct alert_world *w, const char *yaml)

@@ -162,7 +162,7 @@ static void snapshot_notices_a_flipped_bit(void **state)
 {
     (void)state;
     struct buf file = { 0 }, record = { 0 };
-    struct alert_timer timer = { STR("{}/{a=\"b\"}/0"), 7, { 1767229200, 0 }, true };
+    struct alert_timer timer = { STR("{}/{a=\"b\"}/0"), 7, { 1767229200, 0 }, true, 0xc0ffee };
     struct str records, one;
     struct arena a;
     struct alert_record r;
@@ -185,7 +185,7 @@ static void snapshot_notices_a_flipped_bit(void **state)
     assert_int_equal(r.kind, ALERT_RECORD_TIMER);
     assert_true(str_eq(r.timer.route_id, timer.route_id));
     assert_int_equal(r.timer.labels, 7);
-    assert_true(r.timer.flushed);
+    assert_true(r.timer.flushed && r.timer.config == 0xc0ffee);
     assert_false(alert_snapshot_next(&records, &one));
     for (size_t i = 0; i < file.n; i++) {
         file.p[i] = (char)(file.p[i] ^ 1);
@@ -258,7 +258,7 @@ static void each_kind_is_these_bytes(void **state)
                                           .starts_at = { 1, 0 },
                                           .ends_at = { 2, 0 },
                                           .updated_at = { 3, 0 } });
-    alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false });
+    alert_record_write_timer(&b, &(struct alert_timer){ STR("r"), 7, { 1, 0 }, false, 0 });
     alert_record_write_saved(&b, (struct wire_time){ 1, 0 });
     alert_record_write_told(&b, STR(FP));
     const size_t voices = b.n;

@@ -872,7 +872,7 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
         struct alert_world w;
         alert_world_init(&w, 1);
         alert_world_peers(&w, &(struct claim_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
-        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 777), false };
+        struct alert_timer t = { STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 777), false, 0 };
         dispatch_restore_timer(w.d, &t); /* the last one counts */
         t.due = alert_world_at(&w, cases[i].due_ms);
         t.flushed = cases[i].flushed;
@@ -891,6 +891,28 @@ static void a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_o
     }
 }
 
+static void a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat(void **state)
+{
+    (void)state;
+    static const struct {
+        bool flushed, peers;
+        int64_t first_ms, second_ms;
+    } cases[] = { { true, true, 0, 7000 }, { true, false, 0, 30000 }, { false, true, 7000, 37000 } };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct alert_world w;
+        alert_world_init(&w, 1);
+        alert_world_peers(&w, &(struct claim_members){ PAIR, cases[i].peers ? 2 : 1, 0 }, true);
+        dispatch_restore_timer(
+            w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 7000), cases[i].flushed, 42 });
+        alert_world_configure(&w, BASIC);
+        alert_world_post_at(&w, "alertname=A", -60000, HOUR_MS);
+        alert_world_run(&w, cases[i].first_ms + 10);
+        expect_sent(&w, 0, cases[i].first_ms, "A", NOTIFY_REASON_FIRST);
+        assert_int_equal(next_flush(&w, "alertname=A"), cases[i].second_ms);
+        alert_world_deinit(&w);
+    }
+}
+
 static void restored_timers_wait_for_their_alerts_until_the_grace_is_over(void **state)
 {
     (void)state;
@@ -898,7 +920,7 @@ static void restored_timers_wait_for_their_alerts_until_the_grace_is_over(void *
         struct alert_world w;
         alert_world_init(&w, 1);
         dispatch_restore_timer(
-            w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 305000), true });
+            w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 305000), true, 0 });
         alert_world_configure(&w, BASIC);
         alert_world_run(&w, ms);
         alert_world_post(&w, "alertname=A", HOUR_MS);
@@ -1590,7 +1612,7 @@ static void a_timer_that_is_as_far_ahead_as_a_new_one_keeps_its_instant_and_its_
     struct alert_world w;
     alert_world_init(&w, 1);
     alert_world_peers(&w, &(struct claim_members){ PAIR, 2, 0 }, false);
-    dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 30000), true });
+    dispatch_restore_timer(w.d, &(struct alert_timer){ STR("{}"), group_of(&w, "alertname=A"), alert_world_at(&w, 30000), true, 0 });
     alert_world_configure(&w, BASIC);
     alert_world_post(&w, "alertname=A", HOUR_MS);
     expect_timers(&w, dispatch_timer_news(w.d), "30000 flushed;");
@@ -1721,6 +1743,7 @@ int main(void)
         cmocka_unit_test(a_repeat_is_decided_by_the_instant_of_the_timer_not_of_the_flush),
         cmocka_unit_test(a_flush_has_the_groups_interval_and_ten_seconds_at_least),
         cmocka_unit_test(a_restored_timer_waits_no_longer_than_a_new_one_and_keeps_the_beat_of_peers),
+        cmocka_unit_test(a_start_with_another_configuration_flushes_as_a_reload_does_and_goes_back_to_the_beat),
         cmocka_unit_test(restored_timers_wait_for_their_alerts_until_the_grace_is_over),
         cmocka_unit_test(a_reload_keeps_the_wait_of_a_group_that_was_never_flushed),
         cmocka_unit_test(an_end_that_was_told_makes_no_group_after_a_reload),
