@@ -4,7 +4,6 @@
 #include "alertmanager/alert_thread_int.h"
 
 #include "alertmanager/event_recorder.h"
-#include "alertmanager/generation.h"
 #include "alertmanager/mesh_thread.h"
 #include "alertmanager/send_thread.h"
 #include "base/log.h"
