@@ -15,7 +15,8 @@
  * A1  Answers that need work (LIST, NEWS) are jobs; a step does at most SLICE of it and asks to be called again.
  * A2  A peer has at most one list job (a newer digest replaces it) and FETCHES_MAX fetch jobs.
  * A3  Within one round an alert is asked for once, whoever lists it; the next round asks again if it did not come.
- * A4  A digest is dropped by who does not know its sender yet. So if a peer's first word is a digest that differs, it is asked at once.
+ * A4  A digest is dropped by who does not know its sender yet, or takes it for dead. So a peer whose own digest differs is asked back, until
+ *     it has answered once since it came or this node slept. That ends: where hashes differ, one of the two has something to list.
  * Hashes do not contain times: alerts are re-sent every minute, to some replicas a moment earlier than to others, and
  * would always differ. Times matter only when an alert is about to be forgotten, and such alerts are named one by one. */
 #include "gossip/alert_sync.h"
@@ -57,7 +58,7 @@ struct fetch_job {
 };
 struct sync_peer {
     struct str name; /* behind the struct */
-    bool knows_us;   /* it has said something */
+    bool knows_us;   /* A4 */
     struct list_job list;
     struct fetch_job *fetches; /* oldest first */
 };
@@ -252,6 +253,20 @@ static int64_t lasts_ms(const struct alert_sync *s)
     return ALERT_SYNC_INTERVAL_MS * (s->peers_count <= PEERS_ROUND ? ROUNDS_ALL : ROUNDS_RANDOM);
 }
 
+/* To peers[0 .. n). */
+static void send_digest(struct alert_sync *s, struct sync_peer *const *peers, size_t n, const uint64_t hashes[ALERT_SYNC_BUCKETS])
+{
+    const struct alert_sync_store *st = &s->config.store;
+    size_t at = begin(s, s->round); /* the same bytes for all */
+    struct entries entries = { &s->out->bytes, 0 };
+    for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
+        buf_le64(&s->out->bytes, hashes[b]);
+    st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put, &entries);
+    for (size_t i = 0; i < n; i++)
+        end(s, peers[i], STR(ALERT_SYNC_DIGEST), at);
+    counter_add(&s->stats->digests_sent, n);
+}
+
 static void round_begin(struct alert_sync *s)
 {
     const struct alert_sync_store *st = &s->config.store;
@@ -261,21 +276,15 @@ static void round_begin(struct alert_sync *s)
     map64_reset(&s->wanted); /* A3 */
     if (s->peers_count == 0)
         return;
-    st->bucket_hashes(st->arg, s->now_wall, hashes);
-    size_t at = begin(s, s->round); /* the same bytes for all */
-    struct entries entries = { &s->out->bytes, 0 };
-    for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
-        buf_le64(&s->out->bytes, hashes[b]);
-    st->expiring(st->arg, s->now_wall, s->now_wall + lasts_ms(s), EXPIRING_MAX, visit_put, &entries);
     size_t ask = s->peers_count < PEERS_ROUND ? s->peers_count : PEERS_ROUND;
     for (size_t i = 0; i < ask; i++) {
         size_t j = i + rng_below(&s->rng, s->peers_count - i);
         struct sync_peer *p = s->peers[j];
         s->peers[j] = s->peers[i];
         s->peers[i] = p;
-        end(s, p, STR(ALERT_SYNC_DIGEST), at);
-        counter_add(&s->stats->digests_sent, 1);
     }
+    st->bucket_hashes(st->arg, s->now_wall, hashes);
+    send_digest(s, s->peers, ask, hashes);
 }
 
 /* ---- messages in ---------------------------------------------------------------------------------------------------------------- */
@@ -308,6 +317,8 @@ static bool take_digest(struct alert_sync *s, struct sync_peer *p, struct str bo
     for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
         if (get_le64(body.p + b * sizeof(uint64_t)) != ours[b])
             p->list.active = p->list.buckets[b] = true;
+    if (p->list.active && !p->knows_us) /* A4 */
+        send_digest(s, &p, 1, ours);
     struct str rest = str_from(body, hashes_bytes);
     size_t count = rest.n / ENTRY_BYTES;
     if (count > 0) {
@@ -336,11 +347,12 @@ static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs
     return !long_over && ours.ends_at <= s->now_wall + lasts_ms(s) && theirs.ends_at > ours.ends_at;
 }
 
-static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body)
+static bool take_list(struct alert_sync *s, struct sync_peer *p, struct str body, uint32_t round)
 {
     static char asked; /* the value that says "asked for" */
     if (body.n % ENTRY_BYTES != 0 || body.n / ENTRY_BYTES > ENTRIES_MAX)
         return false;
+    p->knows_us = p->knows_us || round == s->round; /* an older one may have waited out the sleep */
     size_t at = begin(s, s->round), count = 0;
     for (size_t i = 0; i < body.n / ENTRY_BYTES; i++) {
         struct alert_sync_entry e = get_entry(body.p + i * ENTRY_BYTES);
@@ -382,16 +394,11 @@ static void take_message(struct alert_sync *s, struct str key, struct str bytes)
     uint32_t round = 0;
     struct sync_peer *p = read_header(s, &bytes, &round);
     bool ok = p && (str_eq(key, STR(ALERT_SYNC_DIGEST)) ? take_digest(s, p, bytes, round)
-                    : str_eq(key, STR(ALERT_SYNC_LIST)) ? take_list(s, p, bytes)
+                    : str_eq(key, STR(ALERT_SYNC_LIST)) ? take_list(s, p, bytes, round)
                     : str_eq(key, STR(ALERT_SYNC_FETCH)) ? take_fetch(p, bytes)
                                                          : false);
-    if (!ok) {
+    if (!ok)
         counter_add(&s->stats->refused, 1);
-        return;
-    }
-    if (!p->knows_us && p->list.active) /* A4 */
-        s->round_at = s->now;
-    p->knows_us = true;
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------------------------------------------- */
@@ -486,6 +493,8 @@ void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall, const 
         break;
     case ALERT_SYNC_HURRY:
         s->round_at = now;
+        for (size_t i = 0; i < s->peers_count; i++)
+            s->peers[i]->knows_us = false;
         break;
     case ALERT_SYNC_PEER_UP:
         peer_up(s, ev->name);

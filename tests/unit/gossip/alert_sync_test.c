@@ -354,7 +354,29 @@ static void who_asked_before_it_was_known_asks_again_when_it_is(void **state)
     put(0, fp(2), wall + 300000, wall);
     step(0, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
     pass(2000);
-    assert_int_equal(counter_get(&sides[1].stats.digests_sent), sent + 1); /* once */
+    assert_int_equal(counter_get(&sides[1].stats.digests_sent), sent + 2); /* until the answer has come */
+}
+
+/* It has not seen the other go, and what waited for it says nothing of now. */
+static void so_does_one_that_slept_until_it_was_taken_for_dead(void **state)
+{
+    (void)state;
+    begin(2);
+    put(0, fp(1), wall + 300000, wall);
+    pass(ALERT_SYNC_INTERVAL_MS + 2000);
+    put(0, fp(2), wall + 300000, wall);
+    step(1, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
+    pass(100); /* the list is on its way */
+    meet(0, 1, ALERT_SYNC_PEER_DOWN);
+    put(0, fp(3), wall + 300000, wall);
+    step(1, &(struct alert_sync_event){ .kind = ALERT_SYNC_HURRY });
+    pass(500);
+    assert_null(map64_get(&sides[1].alerts, fp(3)));
+    meet(0, 1, ALERT_SYNC_PEER_UP);
+    pass(1000);
+    assert_non_null(map64_get(&sides[1].alerts, fp(3)));
+    pass(1000);
+    assert_int_equal(mails_count, 0);
 }
 
 static void strangers_and_damage_are_refused(void **state)
@@ -649,6 +671,7 @@ int main(void)
         T(two_peers_are_not_asked_for_the_same),
         T(a_newcomer_does_not_wait_for_the_round_and_work_is_sliced),
         T(who_asked_before_it_was_known_asks_again_when_it_is),
+        T(so_does_one_that_slept_until_it_was_taken_for_dead),
         T(strangers_and_damage_are_refused),
         T(nobody_is_asked_when_alone),
         T(the_mix_is_splitmix64),
