@@ -44,7 +44,8 @@ struct alert_spec {
     struct wire_time starts_at, ends_at, updated_at;
     int32_t starts_offset_s, ends_offset_s;
     bool timeout; /* ends_at was derived from resolve_timeout, no sender gave it */
-    bool pending; /* its source's rule does not fire yet: that keeps an alert going, and neither starts nor ends one */
+    bool pending; /* its source's rule does not fire (yet): that keeps an alert going or ends it, but starts none */
+    bool withdrawn; /* its source has no say any more, and does not say that it has ended. With `pending` */
     uint64_t source; /* who says it (store.h, voices); 0: nobody in particular */
 };
 struct alert_families; /* family_int.h: the store has them */

@@ -519,15 +519,14 @@ static bool ends_earlier_time(const struct alert_slot *s, struct wire_time now, 
            source == alert_source_of_url(s->value->family->generator_url);
 }
 
-/* What is pending keeps an alert going that fires; of one that is held, others may have told the end. That it is gone may be for the
- * samples that a start has cost: the source has no say any more, and has not said that it ended. */
-static bool pending_keeps_it(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
+/* What is pending speaks of an alert that fires; of one that is held, others may have told the end. */
+static bool pending_counts(struct alert_store *st, struct wire_time now, const struct alert_spec *spec, struct alert_slot *s)
 {
     if (!s || !s->listed || slot_resolved(s, now))
         return false;
-    if (spec_resolved(spec, now) && voices_silence(s->voices, wire_time_to_ms(now), spec->source))
+    if (spec->withdrawn && voices_silence(s->voices, wire_time_to_ms(now), spec->source))
         add_voice_news(st, (struct alert_voice){ s->fp, spec->source, wire_time_to_ms(now) });
-    return !spec_resolved(spec, now);
+    return !spec->withdrawn;
 }
 
 enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
@@ -538,7 +537,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now, 
     struct alert_slot *s = alert_store_get(st, fp);
     struct alert_spec dated;
     *slot = NULL;
-    if (UNLIKELY(spec->pending) && !pending_keeps_it(st, now, spec, s))
+    if (UNLIKELY(spec->pending) && !pending_counts(st, now, spec, s))
         return ALERT_OLDER;
     if (UNLIKELY(is_old_end(st, now, spec))) {
         *slot = s;

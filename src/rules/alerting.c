@@ -11,7 +11,9 @@
  * A2  Labels and annotations are rendered before the group is locked: templates may ask queries.
  * A3  While a state is not restored its series are not written: they are what it is restored from.
  * A4  A start makes firing alerts pending, often for longer than what was told of them lasts. So those that are found soon after it are told
- *     as pending, to a sink that knows which fire: at each evaluation, and once when they are gone. Upstream lets them run out. */
+ *     as pending, to a sink that knows which fire: at each evaluation, and their end once. Upstream lets them run out.
+ * A5  That one of these is gone at the second evaluation may be for the samples that the start has cost. It is withdrawn, so that
+ *     it holds up nobody's end; its own is told at the third, when two scrapes can have come. */
 #include "rules/rules_int.h"
 
 #include "base/mem.h"
@@ -157,7 +159,7 @@ static bool alert_step(const struct rule *r, struct rule_alert *a, const struct 
     if (found) {
         a->keep_firing_since = RULE_NEVER;
     } else if (!keeps_firing(r, a, turn)) {
-        bool forgotten = a->state == (a->resumes ? RULE_INACTIVE : RULE_PENDING) || /* A4 */
+        bool forgotten = (a->resumes ? a->last_sent_at != RULE_NEVER : a->state == RULE_PENDING) || /* A4 */
                          (a->resolved_at != RULE_NEVER && now - a->resolved_at > INACTIVE_KEPT_NS);
         if (a->state != RULE_INACTIVE)
             a->resolved_at = now;
@@ -241,9 +243,11 @@ static void tell(struct rule_eval *e)
         if (!needs_telling(a, now, w->resend_ms * RULE_NS_PER_MS))
             continue;
         url = url.n ? url : generator_url(e);
-        a->last_sent_at = a->resumes ? RULE_NEVER : now;
+        bool gone = a->state == RULE_INACTIVE, withdrawn = a->resumes && gone && !r->restored; /* A5 */
+        a->last_sent_at = a->resumes && (!gone || withdrawn) ? RULE_NEVER : now;
         a->valid_until = now + lifetime_ns(e);
-        specs[n++] = (struct alert_spec){ .labels = a->labels, .annotations = a->annotations, .generator_url = url, .pending = a->resumes,
+        specs[n++] = (struct alert_spec){ .labels = a->labels, .annotations = a->annotations, .generator_url = url,
+                                          .pending = a->resumes, .withdrawn = withdrawn,
                                           .starts_at = rule_time_to_wire(a->resumes ? a->active_at : a->fired_at),
                                           .ends_at = rule_time_to_wire(a->resolved_at == RULE_NEVER ? a->valid_until : a->resolved_at) };
     }
@@ -261,8 +265,8 @@ void alerting_withdraw(const struct rule *r, const struct alert_sink *sink, rule
     for (size_t i = 0; i < r->active.n; i++) {
         const struct rule_alert *a = r->active.v[i];
         if (a->state == RULE_FIRING || a->resumes)
-            specs[n++] = (struct alert_spec){ .labels = a->labels, .pending = true, .starts_at = rule_time_to_wire(a->active_at),
-                                              .ends_at = rule_time_to_wire(now) };
+            specs[n++] = (struct alert_spec){ .labels = a->labels, .pending = true, .withdrawn = true,
+                                              .starts_at = rule_time_to_wire(a->active_at), .ends_at = rule_time_to_wire(now) };
     }
     if (n)
         alert_sink_send(sink, specs, n);

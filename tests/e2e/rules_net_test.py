@@ -126,6 +126,21 @@ def a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
 
 
+def and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out():
+    """It would inhibit for four minutes more."""
+    with cluster(pending="0s") as c:
+        Page.event, Page.hidden_from = "upgrade", ()
+        wait_for("it is told", c.sink.bodies, 60, 0.1)
+        with open(c.rules, "w", encoding="ascii") as f:
+            f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 5m}]}]")
+        for node in c.nodes:
+            node.stop()
+            node.begin()
+            wait_for(f"{node.name} has it pending", lambda n=node: n.status() and n.holds("upgrade"), 30, 0.1)
+        Page.event = None
+        wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
+
+
 def a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.stop):
     """Its own rule ends, as it sees nothing any more. The others would not speak again for minutes."""
     with cluster(pending="0s") as c:
@@ -176,6 +191,6 @@ def a_rule_that_a_reload_removes_has_no_say_any_more():
 
 if __name__ == "__main__":
     main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others,
-          a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, a_replica_that_is_back_learns_who_else_says_that_an_alert_fires,
-          so_does_one_that_was_killed_and_not_missed, what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed,
-          a_rule_that_a_reload_removes_has_no_say_any_more])
+          a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out,
+          a_replica_that_is_back_learns_who_else_says_that_an_alert_fires, so_does_one_that_was_killed_and_not_missed,
+          what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed, a_rule_that_a_reload_removes_has_no_say_any_more])

@@ -217,7 +217,32 @@ static enum alert_change say_pending(struct alert_store *st, int64_t now, int64_
     return alert_store_put(st, at(now), &spec, &s);
 }
 
-static void what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it(void **state)
+static enum alert_change withdraw(struct alert_store *st, int64_t now)
+{
+    const struct alert_spec spec = { .labels = { &name, 1 }, .starts_at = at(now), .ends_at = at(now), .updated_at = at(now),
+                                     .pending = true, .withdrawn = true, .source = A };
+    struct alert_slot *s;
+    return alert_store_put(st, at(now), &spec, &s);
+}
+
+static void the_end_of_what_is_pending_ends_an_alert_that_nobody_else_says_and_makes_none(void **state)
+{
+    (void)state;
+    for (int other = 0; other < 2; other++) {
+        struct alert_store *st = new_store();
+        assert_int_equal(say_pending(st, 1, 1), ALERT_OLDER);
+        assert_int_equal(alert_store_count(st), 0);
+        (void)say(st, other ? B : NOBODY, 2, 200);
+        (void)say_pending(st, 50, 290);
+        (void)withdraw(st, 55);
+        assert_int_equal(say_pending(st, 60, 60), other ? ALERT_RESENT : ALERT_CHANGED);
+        assert_int_equal(alert_slot_state(alert_store_at(st, 0), at(60)), other ? ALERT_FIRING : ALERT_RESOLVED);
+        assert_int_equal(peer_hears(st, B, 70, 70), other);
+        alert_store_free(st);
+    }
+}
+
+static void what_is_pending_keeps_an_alert_going_and_starts_none_and_its_withdrawal_is_no_end(void **state)
 {
     (void)state;
     struct alert_store *st = new_store();
@@ -226,7 +251,7 @@ static void what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it(
     (void)say(st, NOBODY, 2, 100);
     const struct alert_slot *s = alert_store_at(st, 0);
     assert_int_equal(say_pending(st, 50, 290), ALERT_RESENT); /* with the start that it had */
-    assert_int_equal(say_pending(st, 60, 60), ALERT_OLDER);
+    assert_int_equal(withdraw(st, 60), ALERT_OLDER);
     assert_int_equal(wire_time_cmp(s->ends_at, at(290)), 0);
     const struct alert_voice_news *news = alert_store_voice_news(st);
     assert_true(news->n == 2 && news->v[1].ends_at == wire_time_to_ms(at(60)));
@@ -361,7 +386,8 @@ int main(void)
         cmocka_unit_test(a_voice_is_told_again_when_a_third_of_what_peers_know_is_over),
         cmocka_unit_test(an_outvoiced_alert_lasts_as_long_as_the_longest_voice),
         cmocka_unit_test(a_death_ends_an_alert_only_by_an_end_that_was_said_of_this_time_and_since_the_last_pause),
-        cmocka_unit_test(what_is_pending_keeps_an_alert_going_and_neither_starts_nor_ends_it),
+        cmocka_unit_test(the_end_of_what_is_pending_ends_an_alert_that_nobody_else_says_and_makes_none),
+        cmocka_unit_test(what_is_pending_keeps_an_alert_going_and_starts_none_and_its_withdrawal_is_no_end),
         cmocka_unit_test(ends_that_only_peers_heard_are_theirs_to_tell_and_their_end_ends_all_voices),
         cmocka_unit_test(a_65th_source_is_heard_only_in_place_of_one_that_has_ended),
         cmocka_unit_test(what_was_heard_until_a_pause_ended_does_not_contradict_a_peer),

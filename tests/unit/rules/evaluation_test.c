@@ -24,7 +24,7 @@ static void tell(void *arg, const struct alert_spec *v, size_t n)
 {
     (void)arg;
     for (const struct alert_spec *a = v; a < v + n; a++)
-        scenario_say("tell %s%s %s from %s until %s%s%.*s", a->pending ? "pending " : "", scenario_show(a->labels), scenario_show(a->annotations),
+        scenario_say("tell %s%s %s from %s until %s%s%.*s", a->withdrawn ? "withdrawn " : a->pending ? "pending " : "", scenario_show(a->labels), scenario_show(a->annotations),
                      show_time(wire_time_to_ms(a->starts_at) * RULE_NS_PER_MS),
                      show_time(wire_time_to_ms(a->ends_at) * RULE_NS_PER_MS), scenario_has("url") ? " " : "",
                      STR_ARG(scenario_has("url") ? a->generator_url : STR_EMPTY));
