@@ -185,8 +185,8 @@ static void on_config(struct dispatch *d, const struct dispatch_config *config, 
 
 static enum alert_change take_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
 {
-    if (!from_peer && a->spec->pending && (!d->settled || d->hearing))
-        return ALERT_OLDER; /* peers may know that it has ended */
+    if (!from_peer && a->spec->pending && (!d->settled || d->hearing) && wire_time_cmp(a->spec->ends_at, d->wall) > 0)
+        return ALERT_OLDER; /* it would keep going what peers may know to have ended */
     if (!from_peer)
         return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
     if (a->spec)

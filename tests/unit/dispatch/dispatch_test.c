@@ -277,6 +277,25 @@ static void what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end(
     alert_world_deinit(&w);
 }
 
+/* It is told once, and in a rolling restart nobody has settled for a while. */
+static void but_its_end_counts_at_once(void **state)
+{
+    (void)state;
+    struct alert_world w;
+    alert_world_init(&w, 1);
+    alert_world_configure(&w, BASIC);
+    alert_world_post(&w, "alertname=A,n=a", 60000);
+    alert_world_peers(&w, NULL, false);
+    alert_world_run(&w, 1000);
+    const struct alert_spec spec = { .labels = alert_world_labels(&w, "alertname=A,n=a"), .starts_at = alert_world_at(&w, 0),
+                                     .ends_at = alert_world_wall(&w), .updated_at = alert_world_wall(&w), .pending = true };
+    struct dispatch_alert a = { .spec = &spec };
+    alert_world_step(&w, &(struct dispatch_event){ .kind = DISPATCH_ALERTS, .alerts = &a, .alerts_count = 1 });
+    assert_int_equal(a.change, ALERT_CHANGED);
+    assert_int_equal(alert_slot_state(a.slot, alert_world_wall(&w)), ALERT_RESOLVED);
+    alert_world_deinit(&w);
+}
+
 static void start_delay_holds_the_first_flush(void **state)
 {
     (void)state;
@@ -1719,6 +1738,7 @@ int main(void)
         cmocka_unit_test(unchanged_resends_allocate_nothing),
         cmocka_unit_test(nothing_is_flushed_before_the_cluster_has_settled),
         cmocka_unit_test(what_is_pending_keeps_nothing_going_before_peers_could_tell_its_end),
+        cmocka_unit_test(but_its_end_counts_at_once),
         cmocka_unit_test(start_delay_holds_the_first_flush),
         cmocka_unit_test(reload_makes_new_groups_and_says_nothing_twice),
         cmocka_unit_test(reload_that_lowers_group_wait_counts_what_was_waited),
