@@ -150,8 +150,13 @@ void alert_half_ask(void *alert_half, struct api_ask *q)
     alert_thread_ask(((struct alert_half *)alert_half)->alerts, q);
 }
 
+/* A rollout stops the next replica when this one is ready. Where directories do not last, silences live on only by the join. */
 bool alert_half_is_ready(struct alert_half *h, struct buf *why)
 {
+    if (h->mesh && !mesh_thread_has_joined(h->mesh)) {
+        buf_c(why, "joining the cluster");
+        return false;
+    }
     return alert_thread_is_ready(h->alerts, why);
 }
 

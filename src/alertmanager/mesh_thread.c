@@ -38,6 +38,7 @@ struct mesh_thread {
     struct mesh mesh;
     struct alert_thread *alerts;
     struct alert_sync_stats sync_stats;
+    atomic_bool started;
 
     /* mesh side */
     bool closed;       /* who speaks here has a secret; fixed at start */
@@ -495,10 +496,17 @@ static void view(void *arg, const struct peer_view *v)
 static void started(void *arg, const struct err *err)
 {
     struct mesh_thread *m = arg;
-    if (!err || err->code == ERR_NONE)
+    if (!err || err->code == ERR_NONE) {
+        atomic_store(&m->started, true);
         return;
+    }
     log_error("unable to join gossip mesh", LOG_STR("component", STR("cluster")), LOG_ERR(err));
     m->o.fatal(m->o.arg);
+}
+
+bool mesh_thread_has_joined(struct mesh_thread *m)
+{
+    return atomic_load(&m->started);
 }
 
 uint64_t mesh_thread_pauses(const struct mesh_thread *m, mono_ms now)

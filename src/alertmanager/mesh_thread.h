@@ -23,6 +23,7 @@ struct mesh_thread_options {
 MUST_CHECK struct mesh_thread *mesh_thread_start(const struct process *p, const struct mesh_thread_options *options, struct err *err);
 /* Begins to join its peers; from now on what they say goes to `alerts`. */
 MUST_CHECK bool mesh_thread_join(struct mesh_thread *m, struct alert_thread *alerts, struct err *err);
+bool mesh_thread_has_joined(struct mesh_thread *m); /* it has a peer's state, or has tried all; any thread */
 struct str mesh_thread_name(const struct mesh_thread *m); /* this node's in the mesh; any thread */
 /* relay: heard from a peer and news here. Any thread. */
 void mesh_thread_broadcast(struct mesh_thread *m, struct str key, struct str record, bool relay);

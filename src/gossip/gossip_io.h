@@ -36,7 +36,7 @@ struct gossip_io_events {
     void (*member)(void *arg, struct str name, bool joined, bool tocsin, bool is_self); /* may be NULL */
     /* Members, position or readiness changed: copy what is needed. */
     void (*view)(void *arg, const struct peer_view *view);
-    /* The first joins have been tried; or start-up must fail, and err says why. */
+    /* PEER_STARTED; or start-up must fail, and err says why. */
     void (*started)(void *arg, const struct err *err);
     void (*left)(void *arg); /* the good-bye is out */
     void (*compared)(void *arg, uint64_t tag); /* gossip_io_compare() is over: what it brought has been delivered */

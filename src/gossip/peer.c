@@ -87,7 +87,7 @@ struct peer {
     mono_ms retry_at, reconnect_next, forget_next, refresh_next, settle_next, settle_end;
     size_t settle_peers;
     unsigned settle_okay;
-    bool ready;
+    bool started, ready;
 
     struct peer_member *view;
     struct str *turns;
@@ -382,6 +382,13 @@ static void begin_settling(struct peer *p)
     p->settle_end = mono_add(p->now, p->config.settle_timeout_ms);
 }
 
+static void tell_started(struct peer *p)
+{
+    if (!p->started)
+        add(p, PEER_STARTED);
+    p->started = true;
+}
+
 static void run(struct peer *p)
 {
     ASSERT(p->phase == PEER_JOINING && p->joins_count == 0);
@@ -393,7 +400,7 @@ static void run(struct peer *p)
     if (p->config.refresh_interval_ms > 0)
         p->refresh_next = mono_add(p->now, p->config.refresh_interval_ms);
     begin_settling(p);
-    add(p, PEER_STARTED);
+    tell_started(p);
     say(p, PEER_LOG, LOG_INFO, "Waiting for gossip to settle...");
 }
 
@@ -416,6 +423,8 @@ static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
             say(p, PEER_LOG, LOG_WARN, "failed to join cluster %s: %.*s", text, STR_ARG(why));
         else
             begin_settling(p);
+        if (ok && p->members_count > 1) /* the own address answers, too, and brings nothing */
+            tell_started(p);
         if (p->phase == PEER_JOINING && p->joins_count == 0)
             run(p);
         break;

@@ -61,7 +61,7 @@ enum peer_effect_kind {
     PEER_RESOLVE,   /* look `host` up (A and AAAA) and answer with PEER_RESOLVED `tag` */
     PEER_JOIN,      /* push/pull with addr; answer with PEER_JOIN_RESULT `tag` */
     PEER_JOIN_NAME, /* as PEER_JOIN, but `host` could not be looked up: try again now, join every address, answer once */
-    PEER_STARTED,   /* the first joins have been tried: the node may serve */
+    PEER_STARTED,   /* a first join has brought another member's state, or all have been tried: the node may serve */
     PEER_READY,     /* settled */
     PEER_CHANGED,   /* the view is new: members or position */
     PEER_FATAL,     /* bytes: start-up fails */

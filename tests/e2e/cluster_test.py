@@ -68,6 +68,20 @@ def restarts_one_after_another_repeat_nothing():
     c.expect_once(names)
 
 
+def a_replica_without_a_directory_is_not_ready_before_it_has_the_silences():
+    """Or a rollout would take the next one away, and the last copy with it."""
+    c = Cluster("tocsin", "tocsin")
+    old, new = c.nodes
+    sid = post_silence(old.port, silence({"tag": "kept"}))
+    assert new.stop() == 0
+    old.signal(signal.SIGSTOP)
+    new.begin(wait=False)
+    wait_for("it says why it is not ready", lambda: call(new.port, "GET", "/-/ready")[::2] == (503, b"joining the cluster"), 5)
+    old.signal(signal.SIGCONT)
+    new.wait_ready()
+    assert sid in new.silences()
+
+
 def a_receiver_that_recovers_hears_each_group_once(first_dies=False):
     def take(_, __, body):
         if not recovered.is_set():
@@ -210,6 +224,7 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
 
 main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
       a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
+      a_replica_without_a_directory_is_not_ready_before_it_has_the_silences,
       a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
       a_receiver_that_recovers_hears_each_group_once_without_the_first_replica,
       an_end_that_arrives_after_the_next_start_is_not_the_last_word, a_late_answer_does_not_hide_the_next_start,

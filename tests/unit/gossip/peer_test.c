@@ -224,6 +224,21 @@ static void names_are_looked_up_and_every_address_is_joined(void **state)
     }
 }
 
+static void it_has_started_when_another_member_has_answered_whatever_hangs(void **state)
+{
+    (void)state;
+    begin((const char *[]){ "all:9094" }, 1);
+    resolved(first(PEER_RESOLVE)->tag, true, 4, 1u, 2u, 3u, 4u);
+    const uint64_t tag = first(PEER_JOIN)->tag;
+    join_result(tag, true); /* itself */
+    assert_int_equal(count(PEER_STARTED), 0);
+    member(PEER_MEMBER_JOINED, "b", 3);
+    for (uint64_t i = 1; i < 4; i++) {
+        join_result(tag + i, i != 1);
+        assert_int_equal(count(PEER_STARTED), i == 2);
+    }
+}
+
 static void what_cannot_be_looked_up_is_joined_by_name(void **state)
 {
     (void)state;
@@ -715,6 +730,7 @@ int main(void)
         T(settling_begins_with_the_first_join_and_ends_after_the_last),
         T(who_is_missing_is_told_once_and_so_is_the_return),
         T(names_are_looked_up_and_every_address_is_joined),
+        T(it_has_started_when_another_member_has_answered_whatever_hangs),
         T(what_cannot_be_looked_up_is_joined_by_name),
         T(a_look_up_that_hangs_ends_with_the_resolve_timeout),
         T(an_empty_answer_is_asked_again_every_two_seconds_and_then_fatal),
