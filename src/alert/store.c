@@ -51,6 +51,7 @@ struct alert_store {
     size_t count;    /* listed */
     size_t held_count;
     struct wire_time alive; /* of the process before, as alert_store_restored() was told */
+    wall_ms restored_at;    /* the first time */
     uint64_t version, stamp;
     struct alert_families families;
     struct label_index labels;
@@ -643,6 +644,8 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
     struct alert_slot *s;
     if (st->held_count == 0) /* else there was a gap before this one */
         st->alive = alive;
+    if (!st->restored_at)
+        st->restored_at = wire_time_to_ms(now);
     for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
         bool resolved_by_sender = wire_time_cmp(s->ends_at, s->updated_at) <= 0;
         if (!resolved_by_sender && gap_used_it_up(s, alive, now))
@@ -650,6 +653,11 @@ size_t alert_store_restored(struct alert_store *st, struct wire_time alive, stru
     }
     st->version++;
     return st->held_count;
+}
+
+bool alert_store_is_from_before(const struct alert_store *st, const struct alert_slot *s)
+{
+    return wire_time_to_ms(s->updated_at) < st->restored_at;
 }
 
 struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now)

@@ -93,6 +93,7 @@ enum alert_change alert_store_merge_times(struct alert_store *st, struct wire_ti
  * the same goes, from their end on, for those that have less time left than the gap took. Returns how many, with these. */
 #define ALERT_LONG_GAP_MS 30000
 size_t alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
+bool alert_store_is_from_before(const struct alert_store *st, const struct alert_slot *s); /* no sender was heard since the start */
 /* The sign of life to be written to files (ALERT_RECORD_SAVED): `now`, but as long as alerts are held the one of the
  * process before, so that they are held again if this process ends, too. */
 struct wire_time alert_store_alive(const struct alert_store *st, struct wire_time now);

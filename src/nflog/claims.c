@@ -18,7 +18,7 @@ struct claim {
     uint32_t behind;    /* so many failures of others this node still lets go first */
     uint64_t holder;    /* claim_key() of a name: to whom it is lent, or was last */
     uint32_t serial;    /* of its question */
-    bool lent;
+    bool lent, recalled;
     mono_ms lent_until; /* if lent */
     struct wire_time seen; /* the same: the entry that the holder knew */
 };
@@ -143,6 +143,7 @@ bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, i
     k->serial = m->serial;
     k->seen = m->seen;
     k->lent = true;
+    k->recalled = false;
     k->lent_until = mono_add(now, for_ms);
     return true;
 }
@@ -154,7 +155,18 @@ void claims_taken(struct claims *c, mono_ms now, const struct claim_message *m)
     k->serial = 0;
     k->seen = WIRE_TIME_ZERO;
     k->lent = true;
+    k->recalled = false;
     k->lent_until = mono_add(now, m->wait_ms);
+}
+
+bool claims_recall(struct claims *c, mono_ms now, uint64_t key, int64_t for_ms)
+{
+    struct claim *k = map64_get(&c->by_key, key);
+    if (!k || !k->lent || k->recalled || mono_before(now, k->lent_until) || is_over(k, now))
+        return false;
+    k->recalled = true;
+    k->lent_until = mono_add(now, for_ms);
+    return true;
 }
 
 mono_ms claims_lent_until(const struct claims *c, uint64_t key)

@@ -11,7 +11,7 @@
  *   4  Before that is near, only who has heard of a failure asks: a turn that came to nothing is lent to whoever wants it.
  *      That is an attempt more: the one at its own time stays.
  *   5  Who has nothing to say asks nothing, and leaves nothing behind.
- *   6  A turn is lent for as long as the receiver takes to answer. The lender waits so long, and no longer.
+ *   6  A turn is lent for as long as the lender thinks that the receiver takes. Then it asks, and waits on only for who is still at it.
  *   7  An attempt that takes much longer than the receiver usually does counts as failed, though it may still succeed. A replica whose
  *      last one hung offers the turn to the others first.
  *      Who has kept the others waiting in vain stands behind them: else its retries, one upon the other, would leave them no turn.
@@ -69,6 +69,8 @@ mono_ms claims_stands_back_until(const struct claims *c, uint64_t key, int64_t g
 MUST_CHECK bool claims_lend(struct claims *c, mono_ms now, const struct claim_message *m, int64_t for_ms);
 /* The lender hears that somebody is at it without having asked: as if it had lent its turn. */
 void claims_taken(struct claims *c, mono_ms now, const struct claim_message *busy);
+/* A loan that has run out without a word lasts `for_ms` more, once. True: the caller asks who is at it. */
+MUST_CHECK bool claims_recall(struct claims *c, mono_ms now, uint64_t key, int64_t for_ms);
 /* Until when it is lent; `now` or before: it is not. */
 mono_ms claims_lent_until(const struct claims *c, uint64_t key);
 

@@ -234,15 +234,17 @@ static bool end_was_told(const struct told_ends *told, const struct alert_slot *
     return told->n && bsearch(&s->value->nflog_hash, told->hashes, told->n, sizeof *told->hashes, by_hash);
 }
 
-/* A replica that was away may have a later re-send than the one that ran out with its peers, and pass it on. That is no news after
- * their "resolved": rules repeat what still fires, and that is waited for. Not of a sender that may say it only once, not of what
- * is too young to have run out (it fires anew), and not by a clock that is ahead, which no re-send would catch up with. */
+/* A replica that was away may have a later re-send than the one that ran out with its peers, or have missed the end where no alerts
+ * travel. That is no news after their "resolved": rules repeat what still fires, and that is waited for. Not of a sender that may say
+ * it only once, not of what was heard since the start and is too young to have run out (it fires anew), and not by a clock that is
+ * ahead, which no re-send would catch up with. */
 static bool fires_by_older_word(const struct stage_call *c, const struct told_ends *told, const struct alert_slot *s)
 {
     if (wire_time_cmp(s->updated_at, told->at) >= 0 || wire_time_cmp(told->at, c->wall) > 0)
         return false;
     int64_t lasts_ms = wire_time_to_ms(s->ends_at) - wire_time_to_ms(s->updated_at);
-    return wire_time_to_ms(told->at) - wire_time_to_ms(s->value->starts_at) >= lasts_ms && end_was_told(told, s) &&
+    bool young = wire_time_to_ms(told->at) - wire_time_to_ms(s->value->starts_at) < lasts_ms;
+    return (!young || alert_store_is_from_before(c->nt->alerts, s)) && end_was_told(told, s) &&
            alert_source_of_url(s->value->family->generator_url);
 }
 

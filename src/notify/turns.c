@@ -145,12 +145,46 @@ static void learn(struct stage_call *c, struct run *r, const struct notify_resul
     w->hangs = false;
 }
 
-/* ---- Own time ---- */
+/* ---- The lender ---- */
 
 static bool is_lender(const struct notifier *nt)
 {
     return nt->lender == nt->members.self;
 }
+
+static void say(struct notifier *nt, enum claim_kind kind, uint64_t key, uint32_t serial, uint32_t wait_ms, struct wire_time seen,
+                struct str to, struct notify_out *out)
+{
+    ASSERT(!nt->alone && nt->members.self < nt->members.n);
+    ASSERT(kind != CLAIM_YES || is_lender(nt)); /* U3 */
+    struct notify_effect *e = notify_out_add(out, NOTIFY_CLAIM);
+    e->claim = (struct claim_message){ kind, key, arena_str(&out->arena, nt->members.v[nt->members.self].name), serial, wait_ms,
+                                       seen };
+    e->to = arena_str(&out->arena, to);
+    counter_add(&nt->stats.claims_sent, 1);
+}
+
+static uint32_t next_serial(struct notifier *nt)
+{
+    if (++nt->last_serial == 0) /* 0 is no question */
+        nt->last_serial = 1;
+    return nt->last_serial;
+}
+
+/* Who is at it says "busy". */
+static void look_round(struct notifier *nt, uint64_t key, struct wire_time seen, struct notify_out *out)
+{
+    if (nt->members.n <= ASK_MEMBERS_MAX)
+        say(nt, CLAIM_DUE, key, next_serial(nt), 0, seen, STR_EMPTY, out);
+}
+
+/* How long the receiver takes is only guessed by a lender that does not reach it. */
+static bool recalls(struct notifier *nt, mono_ms now, uint64_t key)
+{
+    return claims_recall(nt->claims, now, key, answer_ms(nt) / 3);
+}
+
+/* ---- Own time ---- */
 
 int64_t notify_turns_ms(const struct notifier *nt, size_t place)
 {
@@ -229,6 +263,8 @@ mono_ms notify_turn_due(struct stage_call *c, struct run *r)
     if (nt->alone)
         return own;
     if (is_lender(nt)) {
+        if (recalls(nt, c->now, r->claim))
+            look_round(nt, r->claim, notify_entry_time(nt, r->key), c->out);
         at = later(later(own, claims_lent_until(nt->claims, r->claim)), later(r->offered_until, r->busy_until));
     } else if (r->serial) {
         return c->now;
@@ -247,18 +283,6 @@ mono_ms notify_turn_due(struct stage_call *c, struct run *r)
 }
 
 /* ---- Asking ---- */
-
-static void say(struct notifier *nt, enum claim_kind kind, uint64_t key, uint32_t serial, uint32_t wait_ms, struct wire_time seen,
-                struct str to, struct notify_out *out)
-{
-    ASSERT(!nt->alone && nt->members.self < nt->members.n);
-    ASSERT(kind != CLAIM_YES || is_lender(nt)); /* U3 */
-    struct notify_effect *e = notify_out_add(out, NOTIFY_CLAIM);
-    e->claim = (struct claim_message){ kind, key, arena_str(&out->arena, nt->members.v[nt->members.self].name), serial, wait_ms,
-                                       seen };
-    e->to = arena_str(&out->arena, to);
-    counter_add(&nt->stats.claims_sent, 1);
-}
 
 static struct str lender_name(const struct notifier *nt)
 {
@@ -293,13 +317,6 @@ static void ask(struct stage_call *c, struct run *r)
     if (mono_before(c->now, last))
         r->ask_at = mono_min(r->ask_at, last);
     r->ask_gap_ms = r->ask_gap_ms * 2 < ASK_GAP_MAX_MS ? r->ask_gap_ms * 2 : ASK_GAP_MAX_MS;
-}
-
-static uint32_t next_serial(struct notifier *nt)
-{
-    if (++nt->last_serial == 0) /* 0 is no question */
-        nt->last_serial = 1;
-    return nt->last_serial;
 }
 
 static void begin_question(struct stage_call *c, struct run *r, bool due)
@@ -464,13 +481,6 @@ static bool goes_before(const struct notifier *nt, mono_ms now, const struct cla
     return false;
 }
 
-/* Who is back was not told who is at it. */
-static void look_round(struct notifier *nt, const struct claim_message *m, struct notify_out *out)
-{
-    if (nt->members.n <= ASK_MEMBERS_MAX)
-        say(nt, CLAIM_DUE, m->key, next_serial(nt), 0, m->seen, STR_EMPTY, out);
-}
-
 static int64_t loan_for(const struct notifier *nt, uint64_t key)
 {
     const struct run *r = map64_get(&nt->by_claim, key);
@@ -487,14 +497,15 @@ static void answer(struct notifier *nt, mono_ms now, const struct claim_message 
     }
     mono_ms until = trying_until(nt, m->key);
     if (is_lender(nt) && !mono_before(now, until)) {
-        bool free = !is_back(nt, now) && (m->kind == CLAIM_DUE || claims_offered(nt->claims, now, m->key, lead_ms(nt)));
+        bool doubts = recalls(nt, now, m->key) || is_back(nt, now);
+        bool free = !doubts && (m->kind == CLAIM_DUE || claims_offered(nt->claims, now, m->key, lead_ms(nt)));
         if (free && claims_lend(nt->claims, now, m, loan_for(nt, m->key))) {
             say(nt, CLAIM_YES, m->key, m->serial, 0, WIRE_TIME_ZERO, m->holder, out);
             return;
         }
         until = later(claims_lent_until(nt->claims, m->key), nt->back_until);
-        if (is_back(nt, now))
-            look_round(nt, m, out);
+        if (doubts)
+            look_round(nt, m->key, m->seen, out);
     } else if (!mono_before(now, until) && goes_before(nt, now, m)) {
         until = mono_add(now, 2 * ASK_GAP_FIRST_MS); /* before the question after that is over, it is trying, and says so */
     }

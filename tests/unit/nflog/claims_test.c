@@ -39,6 +39,28 @@ static void turn_is_lent_to_one_until_it_fails_or_its_time_is_over(void **state)
     claims_free(c);
 }
 
+static void each_loan_that_runs_out_is_recalled_once(void **state)
+{
+    (void)state;
+    struct claims *c = claims_new();
+    assert_false(claims_recall(c, start, KEY, 500));
+    for (uint32_t i = 0; i < 2; i++) {
+        const mono_ms lent = mono_add(start, 3500 * i);
+        assert_true(lend(c, lent, "b", i));
+        assert_false(claims_recall(c, mono_add(lent, 2999), KEY, 500));
+        assert_true(claims_recall(c, mono_add(lent, 3000), KEY, 500));
+        assert_false(lend(c, mono_add(lent, 3499), "c", 1));
+        assert_false(claims_recall(c, mono_add(lent, 3500), KEY, 500));
+    }
+    claims_taken(c, start, &(struct claim_message){ .key = KEY, .holder = STR("b") });
+    assert_false(claims_recall(c, mono_add(start, CLAIM_BOUND_MS), KEY, 500));
+    assert_true(claims_recall(c, start, KEY, 500));
+    assert_true(lend(c, start, "b", 5));
+    claims_failed(c, start, KEY, STR("b"), 5);
+    assert_false(claims_recall(c, mono_add(start, 3000), KEY, 500));
+    claims_free(c);
+}
+
 /* Packets overtake each other. */
 static void late_packets_change_nothing(void **state)
 {
@@ -171,6 +193,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(turn_is_lent_to_one_until_it_fails_or_its_time_is_over),
+        cmocka_unit_test(each_loan_that_runs_out_is_recalled_once),
         cmocka_unit_test(late_packets_change_nothing),
         cmocka_unit_test(failure_is_an_offer_for_a_while),
         cmocka_unit_test(logged_entry_ends_the_turn_of_who_did_not_know_it),

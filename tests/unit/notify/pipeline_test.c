@@ -764,9 +764,35 @@ static void lender_lends_its_turn_to_one_at_a_time(void **state)
     assert_int_equal(w.attempts_count, 2);
     answer(&w, 1, SEND_RETRY, "down");
     hear(&w, from("b", CLAIM_ASK, 9));
-    advance(&w, 4000); /* b died with it */
+    advance(&w, 4250); /* b died with it */
     assert_int_equal(w.attempts_count, 3);
     end(&w);
+}
+
+/* It never reaches the receiver itself, and so does not know that that takes 5 s. */
+static void lender_asks_who_has_its_turn_before_it_takes_it_back(void **state)
+{
+    (void)state;
+    for (int wants_it = 0; wants_it < 2; wants_it++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        flush(&w, put(&w, "A", 3600 * 1000));
+        answer(&w, 0, wants_it ? SEND_RETRY : SEND_FAIL, "down");
+        hear(&w, from("b", CLAIM_ASK, 1));
+        assert_int_equal(w.last_claim.kind, CLAIM_YES);
+        const size_t before = w.claims;
+        advance(&w, 3750);
+        hear(&w, from("c", CLAIM_DUE, 1));
+        assert_true(w.claims == before + 2 && w.last_claim.kind == CLAIM_BUSY && w.last_claim.wait_ms == 500); /* after a question to all */
+        struct claim_message busy = from("b", CLAIM_BUSY, 1);
+        busy.wait_ms = 10000;
+        hear(&w, busy);
+        advance(&w, 9000);
+        hear(&w, from("c", CLAIM_DUE, 2));
+        assert_true(w.last_claim.kind == CLAIM_BUSY && w.attempts_count == 1);
+        end(&w);
+    }
 }
 
 static void lender_that_was_paused_looks_round_before_it_lends(void **state)
@@ -1216,15 +1242,17 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
         const char *url;
         int64_t starts_ms, told_ms;
         bool of_another, pages;
+        int64_t restored_ms;
     } cases[] = {
-        { rule, -230000, 10000, false, false },
-        { rule, -229999, 10000, false, true }, /* no copy can have run out: it fires anew */
-        { rule, -600000, 0, false, true },     /* repeated since */
-        { rule, -600000, 1, false, false },
-        { rule, -600000, 20000, false, false },
-        { rule, -600000, 20001, false, true }, /* by a clock that is ahead */
-        { rule, -600000, 10000, true, true },
-        { "http://script", -600000, 10000, false, true }, /* may never say it again */
+        { rule, -230000, 10000, false, false, 0 },
+        { rule, -229999, 10000, false, true, 0 },  /* no copy can have run out: it fires anew */
+        { rule, -229999, 10000, false, false, 1 }, /* the process before has heard it, and missed the end */
+        { rule, -600000, 0, false, true, 0 },      /* repeated since */
+        { rule, -600000, 1, false, false, 0 },
+        { rule, -600000, 20000, false, false, 0 },
+        { rule, -600000, 20001, false, true, 0 },  /* by a clock that is ahead */
+        { rule, -600000, 10000, true, true, 0 },
+        { "http://script", -600000, 10000, false, true, 1 }, /* may never say it again */
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct world w;
@@ -1235,6 +1263,7 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
         const uint64_t hash = s->value->nflog_hash + cases[i].of_another;
         const struct nflog_entry told = { .group_key = w.group_key, .receiver = { STR("r"), STR("webhook"), 0 },
                                           .resolved = &hash, .resolved_count = 1 };
+        (void)alert_store_restored(w.alerts, heard, wire_time_add_ms(heard, cases[i].restored_ms));
         advance(&w, 20000);
         nflog_log(w.log, wire_time_add_ms(heard, cases[i].told_ms), &told, 3600 * 1000, &record);
         flush(&w, s);
@@ -1514,7 +1543,7 @@ static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **
         if (busy)
             reply(&w, "c", CLAIM_BUSY, 4000);
         advance(&w, 5000);
-        EXPECT(&w, busy ? "@0 due 1; @4000 attempt 1" : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+        EXPECT(&w, busy ? "@0 due 1; @4000 due 2; @4500 attempt 1" : "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
         end(&w);
     }
 }
@@ -2997,6 +3026,7 @@ int main(void)
         cmocka_unit_test(failure_of_a_peer_is_an_offer),
         cmocka_unit_test(who_has_nothing_to_say_asks_nothing_and_leaves_nothing_behind),
         cmocka_unit_test(lender_lends_its_turn_to_one_at_a_time),
+        cmocka_unit_test(lender_asks_who_has_its_turn_before_it_takes_it_back),
         cmocka_unit_test(lender_that_was_paused_looks_round_before_it_lends),
         cmocka_unit_test(attempt_that_hangs_frees_the_turn_and_the_next_is_offered_first),
         cmocka_unit_test(attempt_that_its_flush_ends_without_an_answer_hung),
