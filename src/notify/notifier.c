@@ -617,6 +617,8 @@ void notifier_set_peers(struct notifier *nt, mono_ms now, const struct claim_mem
     members_free(&nt->members);
     nt->members = (struct claim_members){ v, members->n, members->self };
     nt->alone = others == 0 || members->self >= members->n;
+    if (settled && !nt->settled) /* who has not yet heard that this one is back may have begun */
+        nt->back_until = mono_add(now, BACK_MS);
     nt->settled = settled;
     find_place(nt);
     ASSERT(nt->alone || nt->lender < nt->members.n);

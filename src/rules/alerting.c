@@ -256,21 +256,29 @@ static void tell(struct rule_eval *e)
         alert_sink_send(w->sink, specs, n);
 }
 
-void alerting_withdraw(const struct rule *r, const struct alert_sink *sink, rule_time now)
+void alerting_withdraw(struct rule_group *g, const struct alert_sink *sink, rule_time now)
 {
-    size_t n = 0;
-    if (!sink || !sink->takes_pending || r->active.n == 0)
+    struct alert_spec *specs = NULL;
+    size_t n = 0, capacity = 0;
+    struct arena arena;
+    if (!sink || !sink->takes_pending)
         return;
-    struct alert_spec *specs = mem_alloc_array(r->active.n, sizeof *specs);
-    for (size_t i = 0; i < r->active.n; i++) {
-        const struct rule_alert *a = r->active.v[i];
-        if (a->state == RULE_FIRING || a->resumes)
-            specs[n++] = (struct alert_spec){ .labels = a->labels, .pending = true, .withdrawn = true,
+    arena_init(&arena, ARENA_NO_LIMIT);
+    lock_take(&g->lock);
+    for (const struct rule *r = g->rules; r < g->rules + g->spec.rules_count; r++) {
+        for (size_t i = 0; i < r->active.n; i++) {
+            const struct rule_alert *a = r->active.v[i];
+            if (a->state != RULE_FIRING && !a->resumes)
+                continue;
+            ARENA_RESERVE(&arena, specs, capacity, n + 1);
+            specs[n++] = (struct alert_spec){ .labels = labels_copy(&arena, a->labels), .pending = true, .withdrawn = true,
                                               .starts_at = rule_time_to_wire(a->active_at), .ends_at = rule_time_to_wire(now) };
+        }
     }
+    lock_give(&g->lock);
     if (n)
         alert_sink_send(sink, specs, n);
-    mem_free(specs);
+    arena_deinit(&arena);
 }
 
 /* ---- series ---- */

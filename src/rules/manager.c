@@ -9,7 +9,9 @@
  *     retiring ------------------------------> working (stale markers) --> gone
  *
  * M1  A group and its successor are never worked on at the same time.
- * M2  `at` is the instant of the last turn, or the one before the first: the next is at + interval. */
+ * M2  `at` is the instant of the last turn, or the one before the first: the next is at + interval.
+ * M3  Among peers, a group that is stuck (on a disk that hangs) withdraws its alerts: else its last word would overrule those who still
+ *     evaluate, for as long as alerts last. Afterwards it is as one that has slept. */
 #include "rules/manager.h"
 
 #include "base/mem.h"
@@ -17,11 +19,14 @@
 #include "rules/rules_int.h"
 
 #define FIRST_SCRAPE_NS (15 * RULE_NS_PER_SECOND) /* waited for at most: alerts from before the start run out meanwhile */
+#define STUCK_NS        (15 * RULE_NS_PER_SECOND) /* at work for so long, and for an interval */
 
 struct schedule {
     struct rule_group *group;
     rule_time at;
     bool working;
+    rule_time stuck_at;       /* M3, while it is working */
+    bool stuck;
     bool behind;              /* for its own work, or it has been waited for: its next turn is taken however late */
     rule_time blind_until;    /* turns before it pass */
     int64_t slept_turns;      /* since the last that it took */
@@ -113,12 +118,14 @@ static bool take_turn(struct schedule *s, bool has_peers, rule_time now, struct 
     int64_t turns = (now - s->at) / interval;
     s->at += turns * interval;
     ASSERT(s->at <= now); /* M2 */
-    bool slept = has_peers && turns > 1 && !s->behind;
+    bool slept = has_peers && turns > 1 && (!s->behind || s->stuck);
     if (slept)
         s->blind_until = now + RULE_NS_PER_SECOND;
     if (slept || s->slept_turns)
         s->slept_turns += turns;
     s->behind = true;
+    s->stuck = false;
+    s->stuck_at = now + (interval > STUCK_NS ? interval : STUCK_NS);
     s->working = s->at >= s->blind_until;
     if (s->working || turns > 1)
         stats_scheduled(s->group, (size_t)turns, (size_t)turns - s->working);
@@ -140,11 +147,22 @@ static bool take_retired(struct schedule *s, rule_time now, struct rule_work *ou
     return true;
 }
 
+static bool may_get_stuck(const struct rule_manager *m, const struct schedule *s)
+{
+    return m->has_peers && s->working && !s->stuck;
+}
+
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out)
 {
-    for (size_t i = 0; i < m->n; i++)
-        if (take_turn(m->v[i], m->has_peers, now, out))
+    for (size_t i = 0; i < m->n; i++) {
+        struct schedule *s = m->v[i];
+        if (may_get_stuck(m, s) && now >= s->stuck_at) {
+            s->stuck = true;
+            alerting_withdraw(s->group, m->sink, now);
+        }
+        if (take_turn(s, m->has_peers, now, out))
             return true;
+    }
     for (size_t i = 0; i < m->old_count; i++)
         if (take_retired(m->old[i], now, out))
             return true;
@@ -158,6 +176,8 @@ rule_time rule_manager_deadline(const struct rule_manager *m)
         const struct schedule *s = m->v[i];
         if (!s->working && !s->waits && s->at + interval_ns(s) < first)
             first = s->at + interval_ns(s);
+        if (may_get_stuck(m, s) && s->stuck_at < first)
+            first = s->stuck_at;
     }
     for (size_t i = 0; i < m->old_count; i++) {
         const struct schedule *s = m->old[i];
@@ -180,19 +200,11 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-/* Of a group that has had its last turn: the alerts that no successor has taken over. */
-static void withdraw(const struct rule_manager *m, const struct schedule *s, rule_time now)
-{
-    ASSERT(!s->working);
-    for (size_t i = 0; i < s->group->spec.rules_count; i++)
-        alerting_withdraw(&s->group->rules[i], m->sink, now);
-}
-
 static void succeed(const struct rule_manager *m, struct schedule *old, struct schedule *s, rule_time now)
 {
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
-    withdraw(m, old, now);
+    alerting_withdraw(old->group, m->sink, now);
     s->waits = false;
     s->at = rule_turn_before(&s->group->spec, now);
 }
@@ -228,7 +240,7 @@ static void remove_group(struct rule_manager *m, struct schedule *s, rule_time n
     s->removed = true;
     s->removed_at = now;
     if (!s->working)
-        withdraw(m, s, now);
+        alerting_withdraw(s->group, m->sink, now);
     keep_old(m, s);
 }
 
@@ -327,7 +339,7 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
         if (s->held) {
             succeed(m, s, s->held, now);
         } else if (!s->retired) {
-            withdraw(m, s, now);
+            alerting_withdraw(s->group, m->sink, now);
             forget_metrics(m, g);
         }
         if (!s->removed || s->retired) {

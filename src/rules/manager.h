@@ -51,7 +51,7 @@ struct rule_work {
 /* One group whose turn has come; false: none at the moment. */
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out);
 void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group *g);
-/* When the next turn comes, if nothing else happens; INT64_MAX: never. */
+/* When rule_manager_next() has something to do, if nothing else happens; INT64_MAX: never. */
 rule_time rule_manager_deadline(const struct rule_manager *m);
 
 #endif

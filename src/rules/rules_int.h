@@ -145,8 +145,9 @@ MUST_CHECK bool write_stale(const struct rule_world *w, const struct written_lis
 
 MUST_CHECK bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, struct err *err);
 void alerting_inherit(struct rule *to, struct rule *from);
-/* The rule is gone. Its alerts do not end by that, as upstream; but it no longer keeps the rules of other nodes from ending them. */
-void alerting_withdraw(const struct rule *r, const struct alert_sink *sink, rule_time now);
+/* The group is gone, or stuck. Its alerts do not end by that, as upstream; but it no longer keeps the rules of other nodes from ending
+ * them. Any thread. */
+void alerting_withdraw(struct rule_group *g, const struct alert_sink *sink, rule_time now);
 void alerting_deinit(struct rule *r);
 enum rule_state alerting_state(const struct rule *r);
 /* Those of the alert that an element makes; in e->arena. */

@@ -410,7 +410,7 @@ static void write_snapshot(struct tsdb *db)
         return;
     wal_position(&h->wal, &place.segment, &place.offset);
     place.offset = (place.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
-    if (!mapper_flush(&h->mapper, &err) || !wal_maintain(&h->wal, &err)) {
+    if (!mapper_sync(&h->mapper, &err) || !wal_maintain(&h->wal, &err)) {
         log_warn("No chunk snapshot: the disk does not take the log", LOG_ERR(&err));
         return;
     }

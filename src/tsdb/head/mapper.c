@@ -354,6 +354,18 @@ bool mapper_flush(struct mapper *m, struct err *err)
     return ok;
 }
 
+bool mapper_sync(struct mapper *m, struct err *err)
+{
+    ASSERT(!m->read_only);
+    if (!mapper_flush(m, err))
+        return false;
+    lock_take(&m->lock);
+    const struct mapper_file *f = open_file(m);
+    bool ok = !f || m->fs->sync(m->fs, f->file, err);
+    lock_give(&m->lock);
+    return ok;
+}
+
 bool mapper_watch(struct mapper *m)
 {
     ASSERT(!m->read_only);

@@ -62,6 +62,7 @@ MUST_CHECK bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch,
 void mapper_truncate(struct mapper *m, uint32_t lowest);
 void mapper_free_dropped(struct mapper *m); /* no reader has references to them any more */
 bool mapper_flush(struct mapper *m, struct err *err); /* false: stalled */
+MUST_CHECK bool mapper_sync(struct mapper *m, struct err *err); /* and on disk: a start from a snapshot does not look for them in the log */
 /* Marks files that somebody removed or cut, for the next start. True: some were removed, and can still be read. On the thread that truncates. */
 bool mapper_watch(struct mapper *m);
 static inline uint64_t mapper_pending_bytes(struct mapper *m)

@@ -1548,6 +1548,22 @@ static void a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it(void **
     }
 }
 
+/* The others' attempts from before they knew of it may still be in flight. */
+static void so_does_one_that_has_just_settled(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    peers(&w, 3, 0, false);
+    flush(&w, put(&w, "A", HOUR_MS));
+    advance(&w, 10000);
+    mark(&w);
+    notifier_set_peers(w.nt, w.now, &(struct claim_members){ abc, 3, 0 }, true);
+    advance(&w, 1000);
+    EXPECT(&w, "@0 due 1; @100 due 1; @300 due 1; @400 due 1; @500 attempt 1");
+    end(&w);
+}
+
 static void the_own_time_follows_the_position_down_but_not_up(void **state)
 {
     (void)state;
@@ -3060,6 +3076,7 @@ int main(void)
         cmocka_unit_test(a_question_for_a_failed_turn_becomes_one_to_all_when_the_own_time_is_near),
         cmocka_unit_test(in_a_mesh_of_more_than_32_only_the_lender_is_spoken_to),
         cmocka_unit_test(a_new_lender_asks_for_half_a_second_whether_anybody_is_at_it),
+        cmocka_unit_test(so_does_one_that_has_just_settled),
         cmocka_unit_test(the_own_time_follows_the_position_down_but_not_up),
         cmocka_unit_test(when_the_members_change_a_question_is_asked_again_and_anew_of_another_lender),
         cmocka_unit_test(who_is_about_to_try_says_so_to_those_behind_it),

@@ -593,6 +593,37 @@ static void alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_tur
     }
 }
 
+static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples(void **state)
+{
+    (void)state;
+    for (int has_peers = 0; has_peers < 2; has_peers++) {
+        struct world w;
+        struct rule_work work, none;
+        begin(&w);
+        w.sink.takes_pending = true;
+        rule_manager_free(w.m);
+        w.m = rule_manager_new(NULL, &w.sink, has_peers);
+        apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
+        const rule_time t = rule_manager_deadline(w.m);
+        assert_true(rule_manager_next(w.m, t, &work));
+        do_work(&w, &work);
+        assert_int_equal(rule_manager_deadline(w.m), has_peers ? t + 15 * SECOND : INT64_MAX);
+        for (int64_t s = 14; s <= 16; s++) {
+            assert_false(rule_manager_next(w.m, t + s * SECOND, &none));
+            assert_int_equal(w.told, 1 + (has_peers && s >= 15));
+        }
+        assert_int_equal(rule_manager_deadline(w.m), INT64_MAX);
+        rule_manager_done(w.m, t + 25 * SECOND, work.group);
+        assert_int_equal(rule_manager_next(w.m, t + 25 * SECOND, &work), !has_peers);
+        if (has_peers) {
+            assert_true(rule_manager_next(w.m, t + 30 * SECOND, &work));
+            assert_int_equal(rule_manager_deadline(w.m), t + 45 * SECOND);
+        }
+        rule_manager_done(w.m, t + 30 * SECOND, work.group);
+        end(&w);
+    }
+}
+
 static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
 {
     (void)state;
@@ -637,6 +668,7 @@ int main(void)
         cmocka_unit_test(a_successor_begins_with_the_first_turn_after_the_end_of_the_old_one),
         cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
         cmocka_unit_test(alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn),
+        cmocka_unit_test(among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples),
         cmocka_unit_test(among_peers_a_sleep_counts_toward_keep_firing_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

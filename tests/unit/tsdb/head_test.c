@@ -511,6 +511,16 @@ static size_t samples_with_snapshot(struct memfs *m, bool killed)
     return n;
 }
 
+static void a_power_cut_after_a_stop_with_a_snapshot_costs_nothing(void **state)
+{
+    (void)state;
+    struct memfs *m = memfs_new();
+    fill_a_chunk(m, true);
+    memfs_crash(m, NULL);
+    assert_int_equal(samples_with_snapshot(m, false), 260);
+    memfs_free(m);
+}
+
 /* A snapshot has only the chunks that were open: without the files of the others the log has to give theirs, also at
  * the start after that, when the process was killed before it had written them again. */
 static void damaged_chunks_are_made_again_from_the_log_in_spite_of_a_snapshot(void **state)
@@ -1000,6 +1010,7 @@ int main(void)
         cmocka_unit_test(a_query_that_begins_at_the_last_sample_of_a_block_finds_it),
         cmocka_unit_test(late_samples_outlive_the_chunks_that_their_log_names),
         cmocka_unit_test(a_power_cut_leaves_no_torn_file_of_chunks),
+        cmocka_unit_test(a_power_cut_after_a_stop_with_a_snapshot_costs_nothing),
         cmocka_unit_test(a_damaged_log_costs_nothing_that_memory_has),
         cmocka_unit_test(a_log_that_somebody_removed_is_written_again),
         cmocka_unit_test(log_and_chunks_that_somebody_removed_are_written_again),
