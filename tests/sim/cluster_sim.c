@@ -62,7 +62,7 @@ struct replica_node {
     int64_t skew_ms, paused_until, turn_told;
     bool alive, ready;
     bool woken; /* from a pause, and the dispatcher does not know yet */
-    size_t turns_count;
+    size_t turns_count, absent;
     unsigned generation;
     struct buf timers;
     uint64_t hear;   /* a question to the peers that goes out then, too */
@@ -337,6 +337,7 @@ static void tell_members(struct sim *s, size_t i)
     (void)snprintf(text, sizeof text, "is %zu of %zu, %zu absent, %s", all.self, all.n, absent, v.ready ? "settled" : "settling");
     tell(s, text, i, STR_EMPTY);
     s->nodes[i].turns_count = v.turns_count;
+    s->nodes[i].absent = absent;
     set_clock(s, i);
     if (n && v.turn < n)
         alert_world_peers(&s->nodes[i].a, &all, v.ready);
@@ -469,10 +470,14 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
     return true;
 }
 
-static bool has_just_woken(const struct sim *s, size_t i)
+static bool any_has_just_woken(const struct sim *s)
 {
-    int64_t since = now_ms(s) - s->nodes[i].paused_until;
-    return s->nodes[i].paused_until > 0 && since >= 0 && since < CROSSED_MS;
+    for (size_t i = 0; i < NODES; i++) {
+        int64_t since = now_ms(s) - s->nodes[i].paused_until;
+        if (s->nodes[i].paused_until > 0 && since >= 0 && since < CROSSED_MS)
+            return true;
+    }
+    return false;
 }
 
 static void accept_one(struct sim *s, const struct accepted *x)
@@ -488,9 +493,9 @@ static void accept_one(struct sim *s, const struct accepted *x)
                     !is_subset(a->resolved_hashes, a->resolved_count, last->resolved_hashes, last->resolved_count);
         bool must_be = s->mild || str_find(g->key, STR("Final")) != STR_NPOS;
         /* An upstream node and another cannot know of each other before the log has travelled; nor can, where packets are lost, who
-         * wakes up while another is at it. */
+         * wakes up while another is at it, and tries or lends; nor who takes a replica for dead that is not. */
         bool strangers = world_is_upstream(s->world, x->node) || world_is_upstream(s->world, g->node) ||
-                         has_just_woken(s, x->node) || has_just_woken(s, g->node);
+                         any_has_just_woken(s) || s->nodes[x->node].absent || s->nodes[g->node].absent;
         bool crossed = strangers && now_ms(s) - g->accepted_ms < CROSSED_MS;
         bool given_up = crossed || g->unknown || a->cancelled; /* accepted after its flush's time was over: nobody can know */
         if (!news && must_be && !given_up) {
@@ -915,7 +920,7 @@ static int64_t allowed_ms(const struct sim *s, size_t vanishes)
         bool known = n->hangs_since && now_ms(s) - n->hangs_since > PEER_TIMEOUT_MS;
         bool good = awake(s, i) && i != vanishes && !n->hangs;
         found = found || good;
-        lends = lends || known || n->doubts;
+        lends = lends || known || n->doubts || (!found && n->hangs);
         lost = lost || i == vanishes; /* with it who would lend its turn */
         if (!found && (!known || mixed || lost))
             ms += PEER_TIMEOUT_MS;
