@@ -256,7 +256,7 @@ static void tell(struct rule_eval *e)
         alert_sink_send(w->sink, specs, n);
 }
 
-void alerting_withdraw(struct rule_group *g, const struct alert_sink *sink, rule_time now)
+void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink, rule_time now)
 {
     struct alert_spec *specs = NULL;
     size_t n = 0, capacity = 0;
@@ -266,7 +266,7 @@ void alerting_withdraw(struct rule_group *g, const struct alert_sink *sink, rule
     arena_init(&arena, ARENA_NO_LIMIT);
     lock_take(&g->lock);
     for (const struct rule *r = g->rules; r < g->rules + g->spec.rules_count; r++) {
-        for (size_t i = 0; i < r->active.n; i++) {
+        for (size_t i = 0; (!only || r == only) && i < r->active.n; i++) {
             const struct rule_alert *a = r->active.v[i];
             if (a->state != RULE_FIRING && !a->resumes)
                 continue;
@@ -332,5 +332,6 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
     if (limit && active > limit)
         return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu alerts", limit, active);
     tell(e);
+    e->told = true;
     return write_alerts(e, err);
 }

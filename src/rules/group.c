@@ -223,6 +223,8 @@ static void evaluate_rule(struct rule_eval *e)
     r->failed = !ok && !e->refused;
     if (r->failed && err.code != ERR_CANCELLED)
         rule_report(e, "Evaluating rule failed", &err, NULL);
+    if (r->failed && err.code != ERR_CANCELLED && r->spec.is_alert && !e->told)
+        alerting_withdraw(g, r, e->world->sink, e->turn->at);
     set_health(g, r, ok ? NULL : &err);
     double seconds = stopwatch_seconds(watch);
     lock_take(&g->lock);

@@ -158,7 +158,7 @@ bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *
         struct schedule *s = m->v[i];
         if (may_get_stuck(m, s) && now >= s->stuck_at) {
             s->stuck = true;
-            alerting_withdraw(s->group, m->sink, now);
+            alerting_withdraw(s->group, NULL, m->sink, now);
         }
         if (take_turn(s, m->has_peers, now, out))
             return true;
@@ -204,7 +204,7 @@ static void succeed(const struct rule_manager *m, struct schedule *old, struct s
 {
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
-    alerting_withdraw(old->group, m->sink, now);
+    alerting_withdraw(old->group, NULL, m->sink, now);
     s->waits = false;
     s->at = rule_turn_before(&s->group->spec, now);
 }
@@ -240,7 +240,7 @@ static void remove_group(struct rule_manager *m, struct schedule *s, rule_time n
     s->removed = true;
     s->removed_at = now;
     if (!s->working)
-        alerting_withdraw(s->group, m->sink, now);
+        alerting_withdraw(s->group, NULL, m->sink, now);
     keep_old(m, s);
 }
 
@@ -339,7 +339,7 @@ void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group 
         if (s->held) {
             succeed(m, s, s->held, now);
         } else if (!s->retired) {
-            alerting_withdraw(s->group, m->sink, now);
+            alerting_withdraw(s->group, NULL, m->sink, now);
             forget_metrics(m, g);
         }
         if (!s->removed || s->retired) {

@@ -114,6 +114,7 @@ struct rule_eval {
     struct str asked; /* its text: the rule's, or a template's */
     uint64_t own_steps; /* left to the rendering that runs */
     bool refused; /* the store did not take all; the rule is not well, but has been evaluated */
+    bool told;    /* its alerts, whatever became of their series */
 };
 
 bool rule_stopped(const struct rule_world *w); /* the turn is cancelled */
@@ -145,9 +146,9 @@ MUST_CHECK bool write_stale(const struct rule_world *w, const struct written_lis
 
 MUST_CHECK bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, struct err *err);
 void alerting_inherit(struct rule *to, struct rule *from);
-/* The group is gone, or stuck. Its alerts do not end by that, as upstream; but it no longer keeps the rules of other nodes from ending
- * them. Any thread. */
-void alerting_withdraw(struct rule_group *g, const struct alert_sink *sink, rule_time now);
+/* The group is gone or stuck, or its rule `only` has failed. Their alerts do not end by that, as upstream; but they no longer keep the
+ * rules of other nodes from ending them. Any thread. */
+void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink, rule_time now);
 void alerting_deinit(struct rule *r);
 enum rule_state alerting_state(const struct rule *r);
 /* Those of the alert that an element makes; in e->arena. */
