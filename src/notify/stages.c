@@ -531,9 +531,11 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
 {
     struct notify_flush *f = r->flush;
     ASSERT(r->counted && !r->attempt); /* T3 */
-    /* After a pause the answer is old. Others may have said something since, and that counts. */
-    struct wire_time said = c->nt->held ? r->attempt_wall : c->wall;
-    if (c->nt->held && wire_time_cmp(notify_entry_time(c->nt, r->key), said) > 0)
+    /* After a pause the answer is old. Others may have said something since, and that counts. Not so of a request that hung before:
+     * the kernel went on sending it, and it may have arrived last. */
+    bool old = c->nt->held && (!r->overdue || r->slept);
+    struct wire_time said = old ? r->attempt_wall : c->wall;
+    if (old && wire_time_cmp(notify_entry_time(c->nt, r->key), said) > 0)
         return STAGE_END;
     struct nflog_entry entry = {
         .group_key = f->group_key,

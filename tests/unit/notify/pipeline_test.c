@@ -1012,6 +1012,32 @@ static void success_that_crossed_another_message_is_told_again(void **state)
     }
 }
 
+/* Seed 51 of the chaos test: behind a thin line, "firing" arrived during the pause, after a peer's "resolved". */
+static void so_is_one_that_hung_and_was_answered_during_a_pause(void **state)
+{
+    (void)state;
+    for (size_t hung = 0; hung < 2; hung++) {
+        struct world w;
+        begin(&w, 1);
+        peers(&w, 3, 0, true);
+        struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
+        flush_with(&w, v, 2, NULL, NULL);
+        sender_begins(&w);
+        advance(&w, hung ? 15000 : 1000);
+        w.now = mono_add(w.now, 9000);
+        notifier_paused(w.nt, w.now);
+        notifier_hold(w.nt, w.now, true);
+        log_for_a_peer(&w); /* of the first alert */
+        advance(&w, 10);
+        answer(&w, 0, SEND_DONE, "");
+        notifier_hold(w.nt, w.now, false);
+        advance(&w, 500);
+        flush_with(&w, v, 1, NULL, NULL);
+        assert_int_equal(w.attempts_count, 1 + hung);
+        end(&w);
+    }
+}
+
 /* It may be waiting for a name or a connection, and would say the same again when it has them. */
 static void attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure(void **state)
 {
@@ -3053,6 +3079,7 @@ int main(void)
         cmocka_unit_test(entry_from_a_peer_ends_the_wait),
         cmocka_unit_test(attempt_that_hangs_is_called_off_when_a_peer_has_said_it),
         cmocka_unit_test(success_that_crossed_another_message_is_told_again),
+        cmocka_unit_test(so_is_one_that_hung_and_was_answered_during_a_pause),
         cmocka_unit_test(attempt_that_is_not_overdue_is_called_off_too_and_is_no_failure),
         cmocka_unit_test(pause_does_not_make_an_attempt_hang),
         cmocka_unit_test(who_waits_hears_of_a_silence),
