@@ -256,6 +256,12 @@ static void tell(struct rule_eval *e)
         alert_sink_send(w->sink, specs, n);
 }
 
+/* The sink has heard of it, and not of its end. */
+static bool is_told_to_last(const struct rule_alert *a)
+{
+    return a->valid_until != RULE_NEVER && (a->state != RULE_INACTIVE || a->last_sent_at < a->resolved_at);
+}
+
 void alerting_withdraw(struct rule_group *g, const struct rule *only, const struct alert_sink *sink, rule_time now)
 {
     struct alert_spec *specs = NULL;
@@ -268,7 +274,7 @@ void alerting_withdraw(struct rule_group *g, const struct rule *only, const stru
     for (const struct rule *r = g->rules; r < g->rules + g->spec.rules_count; r++) {
         for (size_t i = 0; (!only || r == only) && i < r->active.n; i++) {
             const struct rule_alert *a = r->active.v[i];
-            if (a->state != RULE_FIRING && !a->resumes)
+            if (!is_told_to_last(a))
                 continue;
             ARENA_RESERVE(&arena, specs, capacity, n + 1);
             specs[n++] = (struct alert_spec){ .labels = labels_copy(&arena, a->labels), .pending = true, .withdrawn = true,
@@ -310,6 +316,14 @@ static bool write_alerts(struct rule_eval *e, struct err *err)
     return writer_end(&w, err);
 }
 
+static void forget_all(struct rule_eval *e)
+{
+    alerting_withdraw(e->group, e->rule, e->world->sink, e->turn->at);
+    lock_take(&e->group->lock);
+    alerting_deinit(e->rule);
+    lock_give(&e->group->lock);
+}
+
 bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, struct err *err)
 {
     struct rule *r = e->rule;
@@ -325,12 +339,12 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
     for (size_t i = 0; i < found->n; i++)
         take_candidate(r, &c[i], now);
     size_t active = step_all(r, e->turn);
-    if (limit && active > limit)
-        alerting_deinit(r);
     lock_give(&e->group->lock);
     e->samples = r->restored ? 2 * active : 0;
-    if (limit && active > limit)
+    if (limit && active > limit) {
+        forget_all(e);
         return err_set(err, ERR_LIMIT, "exceeded limit of %zu with %zu alerts", limit, active);
+    }
     tell(e);
     e->told = true;
     return write_alerts(e, err);

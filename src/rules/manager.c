@@ -149,23 +149,29 @@ static bool take_retired(struct schedule *s, rule_time now, struct rule_work *ou
 
 static bool may_get_stuck(const struct rule_manager *m, const struct schedule *s)
 {
-    return m->has_peers && s->working && !s->stuck;
+    return m->has_peers && s->working && !s->stuck && !s->retired;
+}
+
+static void mind_if_stuck(const struct rule_manager *m, struct schedule *s, rule_time now)
+{
+    if (may_get_stuck(m, s) && now >= s->stuck_at) {
+        s->stuck = true;
+        alerting_withdraw(s->group, NULL, m->sink, now);
+    }
 }
 
 bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out)
 {
     for (size_t i = 0; i < m->n; i++) {
-        struct schedule *s = m->v[i];
-        if (may_get_stuck(m, s) && now >= s->stuck_at) {
-            s->stuck = true;
-            alerting_withdraw(s->group, NULL, m->sink, now);
-        }
-        if (take_turn(s, m->has_peers, now, out))
+        mind_if_stuck(m, m->v[i], now);
+        if (take_turn(m->v[i], m->has_peers, now, out))
             return true;
     }
-    for (size_t i = 0; i < m->old_count; i++)
+    for (size_t i = 0; i < m->old_count; i++) {
+        mind_if_stuck(m, m->old[i], now);
         if (take_retired(m->old[i], now, out))
             return true;
+    }
     return false;
 }
 
@@ -183,6 +189,8 @@ rule_time rule_manager_deadline(const struct rule_manager *m)
         const struct schedule *s = m->old[i];
         if (!s->working && s->removed_at + 2 * interval_ns(s) < first)
             first = s->removed_at + 2 * interval_ns(s);
+        if (may_get_stuck(m, s) && s->stuck_at < first)
+            first = s->stuck_at;
     }
     return first;
 }
@@ -205,6 +213,8 @@ static void succeed(const struct rule_manager *m, struct schedule *old, struct s
     ASSERT(!old->working && !s->working); /* M1 */
     rule_group_inherit(s->group, old->group);
     alerting_withdraw(old->group, NULL, m->sink, now);
+    if (old->stuck)
+        s->blind_until = now + RULE_NS_PER_SECOND;
     s->waits = false;
     s->at = rule_turn_before(&s->group->spec, now);
 }

@@ -624,6 +624,29 @@ static void among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_wait
     }
 }
 
+static void so_does_one_that_a_reload_has_replaced_meanwhile(void **state)
+{
+    struct world w;
+    struct rule_work work, none;
+    (void)state;
+    begin(&w);
+    w.sink.takes_pending = true;
+    rule_manager_free(w.m);
+    w.m = rule_manager_new(NULL, &w.sink, true);
+    apply(&w, START, &(struct shape){ "g", "A", "vector(1)", .is_alert = true }, 1);
+    const rule_time t = rule_manager_deadline(w.m), free_at = t + 30 * SECOND - 1;
+    assert_true(rule_manager_next(w.m, t, &work));
+    do_work(&w, &work);
+    apply(&w, t + SECOND, &(struct shape){ "g", "A", "vector(2)", .is_alert = true }, 1);
+    assert_int_equal(rule_manager_deadline(w.m), t + 15 * SECOND);
+    assert_false(rule_manager_next(w.m, t + 15 * SECOND, &none));
+    assert_int_equal(w.told, 2);
+    rule_manager_done(w.m, free_at, work.group);
+    assert_int_equal(rule_manager_deadline(w.m), free_at + 1);
+    assert_false(rule_manager_next(w.m, free_at + 1, &none));
+    end(&w);
+}
+
 static void among_peers_a_sleep_counts_toward_keep_firing_for(void **state)
 {
     (void)state;
@@ -669,6 +692,7 @@ int main(void)
         cmocka_unit_test(a_removed_group_is_retired_two_intervals_later_and_once),
         cmocka_unit_test(alerts_that_no_rule_takes_over_are_withdrawn_once_after_the_last_turn),
         cmocka_unit_test(among_peers_a_group_that_is_stuck_withdraws_its_alerts_and_then_waits_for_samples),
+        cmocka_unit_test(so_does_one_that_a_reload_has_replaced_meanwhile),
         cmocka_unit_test(among_peers_a_sleep_counts_toward_keep_firing_for),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
