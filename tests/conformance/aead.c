@@ -71,9 +71,8 @@ static void run_case(const json_t *value, size_t number)
 int main(void)
 {
     crypto_init();
-    if (!shared_begin("aead"))
-        return shared_finish();
-    json_t *cases = shared_json("conformance/gossip/encryption_computed.json");
+    shared_begin("aead");
+    json_t *cases = shared_json("gossip/encryption_computed.json");
     for (size_t i = 0; i < json_array_size(cases); i++)
         run_case(json_array_get(cases, i), i);
     json_decref(cases);

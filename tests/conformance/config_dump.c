@@ -31,7 +31,7 @@ static bool dump(struct str text, struct buf *out, struct err *err)
 static bool read_case(const json_t *value, char path[512], struct buf *text)
 {
     struct str file = shared_get_str(value, "file");
-    snprintf(path, 512, "conformance/alertmanager/%.*s", STR_ARG(file));
+    snprintf(path, 512, "alertmanager/%.*s", STR_ARG(file));
     return shared_read(path, text);
 }
 
@@ -104,9 +104,8 @@ static void shown_again(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("config_dump"))
-        return shared_finish();
-    shared_jsonl("conformance/alertmanager/configs/dumps.jsonl", as_recorded, NULL);
-    shared_jsonl("conformance/alertmanager/configs/cases.jsonl", shown_again, NULL);
+    shared_begin("config_dump");
+    shared_jsonl("alertmanager/configs/dumps.jsonl", as_recorded, NULL);
+    shared_jsonl("alertmanager/configs/cases.jsonl", shown_again, NULL);
     return shared_finish();
 }

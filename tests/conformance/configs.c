@@ -33,7 +33,7 @@ static void run(const json_t *value, size_t line, void *arg)
     char path[512];
     struct buf text = { 0 };
     struct err err = { 0 };
-    snprintf(path, sizeof path, "conformance/alertmanager/%.*s", STR_ARG(file));
+    snprintf(path, sizeof path, "alertmanager/%.*s", STR_ARG(file));
     if (!shared_read(path, &text))
         return;
     bool ok = load(buf_view(&text), str_c(path), &err);
@@ -53,9 +53,8 @@ static void run(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("configs"))
-        return shared_finish();
-    shared_jsonl("conformance/alertmanager/configs/cases.jsonl", run, NULL);
+    shared_begin("configs");
+    shared_jsonl("alertmanager/configs/cases.jsonl", run, NULL);
     printf("%zu of %zu refusals carry their gist\n", gists_carried, gists);
     return shared_finish();
 }

@@ -27,7 +27,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (shared_begin("durations"))
-        shared_jsonl("conformance/prometheus/durations.jsonl", run_case, NULL);
+    shared_begin("durations");
+    shared_jsonl("prometheus/durations.jsonl", run_case, NULL);
     return shared_finish();
 }

@@ -234,7 +234,7 @@ static void run_case(const json_t *c, size_t line, void *arg)
     buf_printf(&name, "%.*s %.*s", STR_ARG(shared_get_str(c, "id")), STR_ARG(shared_get_str(c, "note")));
     if (!syntax_of(shared_get_str(c, "content_type"), &syntax) || !only_native(config) || conflicts(c) ||
         shared_get_int(c, "http_status", 200) != 200 || json_object_get(c, "content_encoding")) {
-        shared_skip(name.p, "the scraper's");
+        /* The case is about HTTP or scrape options, not about the parser. */
     } else {
         if (json_object_get(c, "body"))
             buf_str(&body, shared_get_str(c, "body"));
@@ -257,8 +257,7 @@ static void run_case(const json_t *c, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("exposition"))
-        return shared_finish();
-    shared_jsonl("conformance/prometheus/exposition.jsonl", run_case, NULL);
+    shared_begin("exposition");
+    shared_jsonl("prometheus/exposition.jsonl", run_case, NULL);
     return shared_finish();
 }

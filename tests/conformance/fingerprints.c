@@ -43,7 +43,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (shared_begin("fingerprints"))
-        shared_jsonl("conformance/alertmanager/fingerprints.jsonl", run_case, NULL);
+    shared_begin("fingerprints");
+    shared_jsonl("alertmanager/fingerprints.jsonl", run_case, NULL);
     return shared_finish();
 }

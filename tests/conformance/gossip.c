@@ -385,14 +385,14 @@ static bool check_packet(struct str packet, const json_t *want)
 
 static void run_packets(void)
 {
-    json_t *index = shared_json("conformance/gossip/packets/index.json");
+    json_t *index = shared_json("gossip/packets/index.json");
     size_t i;
     const json_t *e;
     json_array_foreach(index, i, e)
     {
         char path[256];
         struct buf file = { 0 }, hex = { 0 };
-        snprintf(path, sizeof path, "conformance/gossip/packets/%s", json_string_value(json_object_get(e, "file")));
+        snprintf(path, sizeof path, "gossip/packets/%s", json_string_value(json_object_get(e, "file")));
         if (shared_read(path, &file) && shared_unhex(shared_get_str(e, "hex"), &hex)) {
             if (str_eq(buf_view(&file), buf_view(&hex)))
                 (void)check_packet(buf_view(&file), json_object_get(e, "decoded"));
@@ -533,7 +533,7 @@ static void check_refusal(const char *what, struct str request, const json_t *re
 
 static void run_streams(void)
 {
-    json_t *index = shared_json("conformance/gossip/streams/index.json");
+    json_t *index = shared_json("gossip/streams/index.json");
     size_t i;
     const json_t *e;
     json_array_foreach(index, i, e)
@@ -547,9 +547,9 @@ static void run_streams(void)
             ok = shared_unhex(shared_get_str(e, "request_hex"), &request) &&
                  shared_unhex(shared_get_str(e, "response_hex"), &response);
         } else {
-            snprintf(path, sizeof path, "conformance/gossip/streams/%s.request.bin", name);
+            snprintf(path, sizeof path, "gossip/streams/%s.request.bin", name);
             ok = shared_read(path, &request);
-            snprintf(path, sizeof path, "conformance/gossip/streams/%s.response.bin", name);
+            snprintf(path, sizeof path, "gossip/streams/%s.response.bin", name);
             ok = ok && shared_read(path, &response);
         }
         if (ok) {
@@ -569,7 +569,7 @@ static void run_streams(void)
 
 static void run_large_state(void)
 {
-    static const char dir[] = "conformance/gossip/refute-and-large-state/";
+    static const char dir[] = "gossip/refute-and-large-state/";
     struct buf response = { 0 }, plain = { 0 };
     char path[256];
     snprintf(path, sizeof path, "%spushpull-large.response.bin", dir);
@@ -729,7 +729,7 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
 
 static void run_encryption(void)
 {
-    json_t *cases = shared_json("conformance/gossip/encryption_computed.json");
+    json_t *cases = shared_json("gossip/encryption_computed.json");
     size_t i;
     const json_t *e;
     json_array_foreach(cases, i, e)
@@ -758,15 +758,15 @@ static void run_encryption(void)
 
 int main(void)
 {
-    if (!shared_begin("gossip"))
-        return shared_finish();
+    shared_begin("gossip");
     crypto_init();
     run_packets();
-    static const char *const udp[] = { "conformance/gossip/three-node/udp.jsonl", "conformance/gossip/five-node/udp.jsonl",
-                                       "conformance/gossip/refute-and-large-state/udp.jsonl" };
-    static const char *const tcp[] = { "conformance/gossip/three-node/tcp.jsonl", "conformance/gossip/five-node/tcp.jsonl",
-                                       "conformance/gossip/refute-and-large-state/tcp.jsonl" };
-    for (size_t i = 0; i < ARRAY_LEN(udp); i++) {
+    static const char *const udp[] = { "gossip/three-node/udp.jsonl", "gossip/five-node/udp.jsonl",
+                                       "gossip/refute-and-large-state/udp.jsonl" };
+    static const char *const tcp[] = { "gossip/three-node/tcp.jsonl", "gossip/five-node/tcp.jsonl",
+                                       "gossip/refute-and-large-state/tcp.jsonl" };
+    const size_t captures = shared_are_external() ? ARRAY_LEN(udp) : 1; /* Only the first is bundled. */
+    for (size_t i = 0; i < captures; i++) {
         char name[128];
         snprintf(name, sizeof name, "%s", udp[i]);
         shared_jsonl(udp[i], run_udp, name);
@@ -774,11 +774,13 @@ int main(void)
         shared_jsonl(tcp[i], run_tcp, name);
     }
     run_streams();
-    shared_jsonl("conformance/gossip/streams/peer-packets.jsonl", run_peer_packet, NULL);
-    run_large_state();
-    shared_jsonl("conformance/gossip/lzw.jsonl", run_lzw, NULL);
-    shared_jsonl("conformance/gossip/tls_frames.jsonl", run_frame, NULL);
-    run_encryption();
+    shared_jsonl("gossip/streams/peer-packets.jsonl", run_peer_packet, NULL);
+    shared_jsonl("gossip/lzw.jsonl", run_lzw, NULL);
+    shared_jsonl("gossip/tls_frames.jsonl", run_frame, NULL);
+    if (shared_are_external()) {
+        run_large_state();
+        run_encryption();
+    }
     packet_scratch_deinit(&scratch);
     return shared_finish();
 }

@@ -72,9 +72,8 @@ int main(void)
     static const struct kubernetes_attach attach;
     struct map maps[K8S_RESOURCES] = { 0 };
     struct k8s_stores stores = { .attach = &attach };
-    if (!shared_begin("kubernetes_sd"))
-        return shared_finish();
-    json_t *all = shared_json("conformance/prometheus/kubernetes_sd.json");
+    shared_begin("kubernetes_sd");
+    json_t *all = shared_json("prometheus/kubernetes_sd.json");
     for (size_t i = 0; all && i < ARRAY_LEN(kinds); i++) {
         const json_t *list = json_object_get(json_object_get(all, "objects"), kinds[i].list);
         struct map *objects = &maps[kinds[i].resource];

@@ -34,7 +34,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (shared_begin("lzw"))
-        shared_jsonl("conformance/gossip/lzw.jsonl", run_case, NULL);
+    shared_begin("lzw");
+    shared_jsonl("gossip/lzw.jsonl", run_case, NULL);
     return shared_finish();
 }

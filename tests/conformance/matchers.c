@@ -94,7 +94,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (shared_begin("matchers"))
-        shared_jsonl("conformance/alertmanager/matchers.jsonl", run_case, NULL);
+    shared_begin("matchers");
+    shared_jsonl("alertmanager/matchers.jsonl", run_case, NULL);
     return shared_finish();
 }

@@ -442,12 +442,11 @@ static void run_file(const char *path, void *arg)
 int main(void)
 {
     struct fixture f = { 0 };
-    if (!shared_begin("notifications"))
-        return shared_finish();
+    shared_begin("notifications");
     f.set = default_templates_new();
     f.renderer = template_renderer_new(f.set);
-    shared_list("conformance/alertmanager/notifications", run_file, &f);
-    shared_list("conformance/alertmanager/notifications/derived", run_file, &f);
+    shared_list("alertmanager/notifications", run_file, &f);
+    shared_list("alertmanager/notifications/derived", run_file, &f);
     template_renderer_free(f.renderer);
     template_set_release(f.set);
     return shared_finish();

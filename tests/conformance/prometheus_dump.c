@@ -32,9 +32,8 @@ static void run(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("prometheus_dump"))
-        return shared_finish();
-    json_t *setup = shared_json("conformance/prometheus/live_setup.json");
+    shared_begin("prometheus_dump");
+    json_t *setup = shared_json("prometheus/live_setup.json");
     char *text = json_dumps(json_object_get(setup, "prometheus_yml"), 0);
     const struct config_options options = { .path = STR(FOLDER "/prometheus.yml") };
     const struct tsdb_retention_config retention = { .time_ms = { true, INT64_C(15) * 86400000 } };
@@ -44,7 +43,7 @@ int main(void)
     if (config_load(str_c(text), &options, &c, NULL, &err)) {
         config_prometheus_dump(c, &retention, &dump);
         struct str got = without_folder(buf_view(&dump), &shown);
-        shared_jsonl("conformance/prometheus/live.jsonl", run, &got);
+        shared_jsonl("prometheus/live.jsonl", run, &got);
         config_release(c);
     } else {
         shared_fail("live_setup.json", "%s", err.text);

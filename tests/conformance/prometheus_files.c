@@ -1,4 +1,4 @@
-/* Configuration and rule files that Prometheus takes or refuses (conformance/prometheus/config, rules): the verdict must agree.
+/* Configuration and rule files that Prometheus takes or refuses (prometheus/config and prometheus/rules in the cases): the verdict must agree.
  * How many refusals carry the case's gist is printed; the cases were gathered from several releases, whose words differ. */
 #include "config/config.h"
 #include "io/fs_posix.h"
@@ -27,7 +27,7 @@ static void judge(const json_t *value, const char *path, bool ok, struct str say
 
 static bool read_case(const json_t *value, char path[512], struct buf *text)
 {
-    snprintf(path, 512, "conformance/prometheus/%.*s", STR_ARG(shared_get_str(value, "file")));
+    snprintf(path, 512, "prometheus/%.*s", STR_ARG(shared_get_str(value, "file")));
     return shared_read(path, text);
 }
 
@@ -71,10 +71,9 @@ static void run_rules(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("prometheus_files"))
-        return shared_finish();
-    shared_jsonl("conformance/prometheus/config_cases.jsonl", run_config, NULL);
-    shared_jsonl("conformance/prometheus/rules_cases.jsonl", run_rules, NULL);
+    shared_begin("prometheus_files");
+    shared_jsonl("prometheus/config_cases.jsonl", run_config, NULL);
+    shared_jsonl("prometheus/rules_cases.jsonl", run_rules, NULL);
     printf("%zu of %zu refusals carry their gist\n", gists_carried, gists);
     return shared_finish();
 }

@@ -38,7 +38,7 @@ static bool load(struct storage *st)
     struct err err = { 0 };
     struct appender *ap;
     struct arena a;
-    if (!shared_read("conformance/promql/differential/data.om.gz", &packed))
+    if (!shared_read("promql/differential/data.om.gz", &packed))
         return false;
     bool ok = gzip_decode(buf_view(&packed), DATA_BYTES_MAX, &text, &err) && storage_appender(st, NULL, &ap, &err);
     struct str rest = buf_view(&text), line;
@@ -204,11 +204,10 @@ static void run_case(const json_t *record, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("promql_differential"))
-        return shared_finish();
+    shared_begin("promql_differential");
     struct api_v1 v = { .run = run_at_once, .storage = memory_storage_new(), .features = PROMQL_EXPERIMENTAL_FUNCTIONS };
     if (load(v.storage))
-        shared_jsonl("conformance/promql/differential/queries.jsonl", run_case, &v);
+        shared_jsonl("promql/differential/queries.jsonl", run_case, &v);
     memory_storage_free(v.storage);
     return shared_finish();
 }

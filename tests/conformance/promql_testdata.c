@@ -27,8 +27,7 @@ static void run_script(const char *relative, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("promql_testdata"))
-        return shared_finish();
-    shared_list("conformance/promql/testdata", run_script, NULL);
+    shared_begin("promql_testdata");
+    shared_list("promql/testdata", run_script, NULL);
     return shared_finish();
 }

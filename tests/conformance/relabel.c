@@ -109,7 +109,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (shared_begin("relabel"))
-        shared_jsonl("conformance/prometheus/relabel.jsonl", run_case, NULL);
+    shared_begin("relabel");
+    shared_jsonl("prometheus/relabel.jsonl", run_case, NULL);
     return shared_finish();
 }

@@ -18,7 +18,7 @@ static bool load(struct loaded *l, const json_t *value)
     struct buf text = { 0 };
     struct err err = { 0 };
     *l = (struct loaded){ 0 };
-    (void)snprintf(path, sizeof path, "conformance/alertmanager/%.*s", STR_ARG(file));
+    (void)snprintf(path, sizeof path, "alertmanager/%.*s", STR_ARG(file));
     struct route_env env = { 0 };
     struct config_options options = { .path = STR("alertmanager.yml") };
     bool ok = shared_read(path, &text) && config_load(buf_view(&text), &options, &l->config, NULL, &err);
@@ -143,10 +143,9 @@ static void run_verify(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("routing"))
-        return shared_finish();
-    shared_jsonl("conformance/alertmanager/routing/cases.jsonl", run_case, NULL);
-    shared_jsonl("conformance/alertmanager/routing/show.jsonl", run_show, NULL);
-    shared_jsonl("conformance/alertmanager/routing/verify.jsonl", run_verify, NULL);
+    shared_begin("routing");
+    shared_jsonl("alertmanager/routing/cases.jsonl", run_case, NULL);
+    shared_jsonl("alertmanager/routing/show.jsonl", run_show, NULL);
+    shared_jsonl("alertmanager/routing/verify.jsonl", run_verify, NULL);
     return shared_finish();
 }

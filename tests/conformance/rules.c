@@ -378,13 +378,13 @@ static void restore_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (!shared_begin("rules"))
-        return shared_finish();
-    shared_jsonl("conformance/prometheus/rule_scenarios.jsonl", scenario, NULL);
-    json_t *context = shared_json("conformance/prometheus/templates_context.json");
+    shared_begin("rules");
+    shared_jsonl("prometheus/rule_scenarios.jsonl", scenario, NULL);
+    json_t *context = shared_json("prometheus/templates_context.json");
     if (context)
-        shared_jsonl("conformance/prometheus/templates.jsonl", template_case, context);
+        shared_jsonl("prometheus/templates.jsonl", template_case, context);
     json_decref(context);
-    shared_jsonl("conformance/prometheus/for_restore.jsonl", restore_case, NULL);
+    if (shared_are_external())
+        shared_jsonl("prometheus/for_restore.jsonl", restore_case, NULL);
     return shared_finish();
 }

@@ -58,13 +58,13 @@ static void check_nflog(void)
     struct buf file = { 0 }, again = { 0 };
     struct err err = { 0 };
     struct nflog *log = nflog_new(120 * 3600 * 1000LL);
-    if (shared_read("conformance/alertmanager/snapshots/nflog.bin", &file)) {
+    if (shared_read("alertmanager/snapshots/nflog.bin", &file)) {
         if (!nflog_load(log, buf_view(&file), &err))
             shared_fail("nflog.bin", "%.*s", STR_ARG(err_text(&err)));
         struct replica row = nflog_replica(log);
         replica_encode_all(&row, &again);
         shared_check_str("nflog.bin written again", buf_view(&again), buf_view(&file));
-        json_t *list = shared_json("conformance/alertmanager/snapshots/nflog.json"), *value;
+        json_t *list = shared_json("alertmanager/snapshots/nflog.json"), *value;
         size_t i;
         json_array_foreach(list, i, value)
             check_entry(log, value);
@@ -112,14 +112,14 @@ static void check_silences(void)
     struct err err = { 0 };
     struct silence_options options = { .retention_ms = 120 * 3600 * 1000LL };
     struct silence_store *st = silence_store_new(&options);
-    if (shared_read("conformance/alertmanager/snapshots/silences.bin", &file)) {
+    if (shared_read("alertmanager/snapshots/silences.bin", &file)) {
         if (!silence_store_load(st, buf_view(&file), NULL, NULL, &err))
             shared_fail("silences.bin", "%.*s", STR_ARG(err_text(&err)));
         uint64_t cursor = 0;
         while (silence_store_snapshot(st, &cursor, SIZE_MAX, &again))
             continue;
         shared_check_str("silences.bin written again", buf_view(&again), buf_view(&file));
-        json_t *list = shared_json("conformance/alertmanager/snapshots/silences.json"), *value;
+        json_t *list = shared_json("alertmanager/snapshots/silences.json"), *value;
         size_t i;
         json_array_foreach(list, i, value)
             check_silence(st, value);
@@ -132,8 +132,7 @@ static void check_silences(void)
 
 int main(void)
 {
-    if (!shared_begin("snapshots"))
-        return shared_finish();
+    shared_begin("snapshots");
     check_nflog();
     check_silences();
     return shared_finish();

@@ -36,7 +36,7 @@ static bool read_data(struct arena *a, struct str name, struct render_data *data
     char path[256];
     struct buf b = { 0 };
     struct err err = { 0 };
-    snprintf(path, sizeof path, "conformance/alertmanager/templates/data/%.*s.json", STR_ARG(name));
+    snprintf(path, sizeof path, "alertmanager/templates/data/%.*s.json", STR_ARG(name));
     bool ok = shared_read(path, &b) && render_data_from_json(a, arena_str(a, buf_view(&b)), data, &err);
     if (!ok)
         shared_fail(path, "%s", err.text);
@@ -93,13 +93,13 @@ static void run_case(const json_t *value, size_t line, void *arg)
 int main(void)
 {
     struct fixture f = { .verbose = getenv("TOCSIN_VERBOSE") != NULL };
-    if (!shared_begin("templates"))
-        return shared_finish();
+    shared_begin("templates");
     struct template_set *set = default_templates_new();
     f.renderer = template_renderer_new(set);
     template_set_release(set);
-    shared_jsonl("conformance/alertmanager/templates/render.jsonl", run_case, &f);
-    shared_jsonl("conformance/alertmanager/templates/render_newer.jsonl", run_case, &f);
+    shared_jsonl("alertmanager/templates/render.jsonl", run_case, &f);
+    if (shared_are_external())
+        shared_jsonl("alertmanager/templates/render_newer.jsonl", run_case, &f);
     template_renderer_free(f.renderer);
     for (size_t i = 0; i < f.zones_count; i++)
         zone_release(f.zones[i]);

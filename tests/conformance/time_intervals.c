@@ -111,7 +111,7 @@ static void run_case(const json_t *value, size_t line, void *arg)
 
 int main(void)
 {
-    if (shared_begin("time_intervals"))
-        shared_jsonl("conformance/alertmanager/time_intervals.jsonl", run_case, NULL);
+    shared_begin("time_intervals");
+    shared_jsonl("alertmanager/time_intervals.jsonl", run_case, NULL);
     return shared_finish();
 }

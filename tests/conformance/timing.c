@@ -161,9 +161,8 @@ static void check_case(const struct replay *r, struct str name, double end)
 
 int main(void)
 {
-    if (!shared_begin("timing"))
-        return shared_finish();
-    struct replay r = { .doc = shared_json("conformance/alertmanager/timing.json") };
+    shared_begin("timing");
+    struct replay r = { .doc = shared_json("alertmanager/timing.json") };
     if (!r.doc)
         return shared_finish();
     alert_world_init(&r.w, 7);

@@ -252,10 +252,8 @@ static void histogram_case(const char *name, const json_t *c)
         const json_t *chunk = json_array_get(chunks, i), *decoded = json_object_get(chunk, "decoded");
         struct buf bytes = { 0 };
         bool is_float = str_eq(shared_get_str(chunk, "encoding"), STR("floathistogram"));
-        if (!str_contains(shared_get_str(chunk, "encoding"), STR("histogram"))) {
-            shared_skip(name, "not a histogram chunk");
+        if (!str_contains(shared_get_str(chunk, "encoding"), STR("histogram")))
             continue;
-        }
         if (!shared_unhex(shared_get_str(chunk, "bytes"), &bytes))
             shared_fail(name, "no hex");
         else if (!histograms_decode(&a, buf_view(&bytes), is_float, decoded))
@@ -287,9 +285,8 @@ static void each_case(const char *file, void (*run)(const char *name, const json
 
 int main(void)
 {
-    if (!shared_begin("tsdb_chunks"))
-        return shared_finish();
-    each_case("conformance/tsdb/xor-vectors/xor.json", float_case);
-    each_case("conformance/tsdb/xor-vectors/histograms.json", histogram_case);
+    shared_begin("tsdb_chunks");
+    each_case("tsdb/xor-vectors/xor.json", float_case);
+    each_case("tsdb/xor-vectors/histograms.json", histogram_case);
     return shared_finish();
 }

@@ -267,7 +267,7 @@ static void run_fixture(const struct fixture *f)
 {
     struct err err = { 0 };
     struct buf archive = { 0 }, got = { 0 }, want = { 0 };
-    buf_printf(&archive, "conformance/tsdb/%s", f->archive);
+    buf_printf(&archive, "tsdb/%s", f->archive);
     if (!unpack(archive.p)) {
         shared_fail(f->archive, "cannot unpack");
         return;
@@ -330,13 +330,13 @@ static void damaged_case(const char *name, const json_t *c)
     struct buf what = { 0 };
     buf_printf(&what, "damaged %s", name);
     bool starts = json_is_true(json_object_get(c, "starts"));
-    if (!unpack("conformance/tsdb/wal-corrupt/base.tar.gz")) {
+    if (!unpack("tsdb/wal-corrupt/base.tar.gz")) {
         shared_fail(what.p, "cannot unpack");
     } else {
         struct buf summary = { 0 };
-        buf_c(&summary, shared_path("conformance/tsdb/wal-corrupt/cases-summary.json"));
-        if (!run("python3 '%s' '%s' '%s' '%s/data'", shared_path("conformance/tsdb/tools/mutate.py"), summary.p, name, scratch)) {
-            shared_skip(what.p, "no python");
+        buf_c(&summary, shared_path("tsdb/wal-corrupt/cases-summary.json"));
+        if (!run("python3 '%s' '%s' '%s' '%s/data'", shared_path("tsdb/tools/mutate.py"), summary.p, name, scratch)) {
+            shared_fail(what.p, "cannot apply the damage");
         } else {
             struct tsdb *db = open_dir(0, false, &err);
             size_t series = 0, samples = 0;
@@ -359,26 +359,25 @@ static void damaged_case(const char *name, const json_t *c)
 int main(void)
 {
     static const struct fixture fixtures[] = {
-        { "openmetrics/data.tar.gz", "conformance/tsdb/openmetrics/expect.json.gz", "conformance/tsdb/openmetrics/dump.txt.gz", 0, false },
-        { "tombstones/data.tar.gz", "conformance/tsdb/tombstones/expect.json.gz", "conformance/tsdb/tombstones/dump.txt.gz", 0, false },
-        { "tombstones/data-cleaned.tar.gz", "conformance/tsdb/tombstones/expect.json.gz", "conformance/tsdb/tombstones/dump.txt.gz", 0, false },
-        { "scraped/data.tar.gz", "conformance/tsdb/scraped/expect.json.gz", "conformance/tsdb/scraped/dump.txt.gz", 20 * 60000, false },
-        { "wal-corrupt/base.tar.gz", "conformance/tsdb/wal-corrupt/base-expect.json.gz", NULL, 0, false },
-        { "chunk-snapshot/data-clean.tar.gz", "conformance/tsdb/chunk-snapshot/expect-clean.json.gz", NULL, 0, true },
-        { "chunk-snapshot/data-killed.tar.gz", "conformance/tsdb/chunk-snapshot/expect-killed.json.gz", NULL, 0, true },
+        { "openmetrics/data.tar.gz", "tsdb/openmetrics/expect.json.gz", "tsdb/openmetrics/dump.txt.gz", 0, false },
+        { "tombstones/data.tar.gz", "tsdb/tombstones/expect.json.gz", "tsdb/tombstones/dump.txt.gz", 0, false },
+        { "tombstones/data-cleaned.tar.gz", "tsdb/tombstones/expect.json.gz", "tsdb/tombstones/dump.txt.gz", 0, false },
+        { "scraped/data.tar.gz", "tsdb/scraped/expect.json.gz", "tsdb/scraped/dump.txt.gz", 20 * 60000, false },
+        { "wal-corrupt/base.tar.gz", "tsdb/wal-corrupt/base-expect.json.gz", NULL, 0, false },
+        { "chunk-snapshot/data-clean.tar.gz", "tsdb/chunk-snapshot/expect-clean.json.gz", NULL, 0, true },
+        { "chunk-snapshot/data-killed.tar.gz", "tsdb/chunk-snapshot/expect-killed.json.gz", NULL, 0, true },
     };
-    if (!shared_begin("tsdb_dirs"))
-        return shared_finish();
+    shared_begin("tsdb_dirs");
     snprintf(scratch, sizeof scratch, "/tmp/tocsin-tsdb-dirs.%ld", (long)getpid());
     for (size_t i = 0; i < ARRAY_LEN(fixtures); i++)
         run_fixture(&fixtures[i]);
-    json_t *cases = shared_json("conformance/tsdb/wal-corrupt/cases-summary.json");
+    json_t *cases = shared_json("tsdb/wal-corrupt/cases-summary.json");
     const char *name;
     json_t *c;
     json_object_foreach (cases, name, c)
         damaged_case(name, c);
     json_decref(cases);
     if (!run("rm -rf '%s'", scratch))
-        shared_skip("clean up", "failed");
+        shared_fail(scratch, "cannot be removed");
     return shared_finish();
 }

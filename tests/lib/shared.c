@@ -9,40 +9,38 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
+
+#define BUNDLED_CASES "tests/conformance/data"
 
 static struct {
     const char *name;
-    size_t passed, failed, skipped;
+    size_t passed, failed;
 } run = { .name = "?" };
 
 static const char *shared_dir(void)
 {
-    const char *dir = getenv("TOCSIN_SHARED");
-    return dir && *dir ? dir : "../shared";
+    static char legacy[4096];
+    if (getenv("TOCSIN_SHARED") && snprintf(legacy, sizeof legacy, "%s/conformance", getenv("TOCSIN_SHARED")) > 0)
+        return legacy;
+    const char *dir = getenv("TOCSIN_CASES");
+    return dir && *dir ? dir : BUNDLED_CASES;
 }
 
-bool shared_is_there(void)
+bool shared_are_external(void)
 {
-    struct stat st;
-    return stat(shared_dir(), &st) == 0 && S_ISDIR(st.st_mode);
+    return !str_eq(str_c(shared_dir()), STR(BUNDLED_CASES));
 }
 
-bool shared_begin(const char *name)
+void shared_begin(const char *name)
 {
     run.name = name;
-    if (shared_is_there())
-        return true;
-    printf("SKIP %s: ../shared not there\n", name);
-    run.skipped++;
-    return false;
 }
 
 int shared_finish(void)
 {
-    printf("%zu passed, %zu failed, %zu skipped\n", run.passed, run.failed, run.skipped);
+    printf("%zu passed, %zu failed\n", run.passed, run.failed);
     fflush(stdout);
-    return run.failed ? 1 : 0;
+    return run.failed || run.passed == 0 ? 1 : 0;
 }
 
 const char *shared_path(const char *relative)
@@ -173,12 +171,6 @@ void shared_fail(const char *what, const char *fmt, ...)
     vprintf(fmt, ap);
     va_end(ap);
     printf("\n");
-}
-
-void shared_skip(const char *what, const char *why)
-{
-    run.skipped++;
-    printf("SKIP %s: %s: %s\n", run.name, what, why);
 }
 
 bool shared_check_str(const char *what, struct str got, struct str want)

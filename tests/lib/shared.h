@@ -1,20 +1,18 @@
-/* What every conformance runner needs: the folder of shared cases, files and JSON lines in it, counting, and the closing
- * line. A runner reads
+/* Support for the conformance runners: reading recorded cases, counting results and printing the
+ * summary. A runner looks like this:
  *
  *     int main(void)
  *     {
- *         if (!shared_begin("matchers"))
- *             return shared_finish();
- *         shared_jsonl("conformance/alertmanager/matchers.jsonl", run_case, NULL);
+ *         shared_begin("matchers");
+ *         shared_jsonl("alertmanager/matchers.jsonl", run_case, NULL);
  *         return shared_finish();
  *     }
  *
- * and in each case calls exactly one of shared_pass(), shared_fail(), shared_skip().
+ * Each case calls either shared_pass() or shared_fail(). Paths are relative to the directory that
+ * $TOCSIN_CASES names, or to tests/conformance/data. Runners start in the root of the repository.
  *
- * Integers that do not fit into 63 bits (hashes) are strings of digits, as jansson has no room for them.
- *
- * The folder is $TOCSIN_SHARED, else ../shared (programs run with the repository's root as working directory). If it is
- * not there, shared_begin() says `SKIP <name>: ../shared not there`, counts one skip and returns false. */
+ * Integers that do not fit into 63 bits, such as hashes, are returned as strings of digits,
+ * because jansson cannot represent them. */
 #ifndef TOCSIN_TESTS_LIB_SHARED_H
 #define TOCSIN_TESTS_LIB_SHARED_H
 
@@ -25,11 +23,16 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-bool shared_begin(const char *name);
-int shared_finish(void); /* prints `N passed, N failed, N skipped`; 1 if any failed, else 0: main's result */
+/* Sets the name that failure messages start with. */
+void shared_begin(const char *name);
 
-/* For tests outside runners: is the folder there? */
-bool shared_is_there(void);
+/* Prints "N passed, N failed" and returns the exit status for main(), which is 1 if a case failed
+ * or if no case ran. */
+int shared_finish(void);
+
+/* Returns true if $TOCSIN_CASES selects the larger set of cases. That set has files which the
+ * repository does not include. */
+bool shared_are_external(void);
 
 /* Path under the folder, in a static buffer that the next call overwrites. */
 const char *shared_path(const char *relative);
@@ -46,7 +49,6 @@ void shared_list(const char *relative, void (*visit)(const char *relative_path, 
 void shared_pass(void);
 /* Prints `FAIL <what>: ...` and counts. */
 void shared_fail(const char *what, const char *fmt, ...) PRINTF_LIKE(2, 3);
-void shared_skip(const char *what, const char *why);
 /* Passes if equal, else fails with both texts, quoted. */
 bool shared_check_str(const char *what, struct str got, struct str want);
 
