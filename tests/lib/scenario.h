@@ -6,7 +6,8 @@
  *     == a claim                               one test, in a new world
  *     # a comment
  *
- * With TOCSIN_SCENARIO_WRITE=1 the files are written again with what the steps say: then `git diff` is what has to be judged.
+ * The expected lines are snapshots of tocsin's own output. They detect a change in behaviour; they do not show that the behaviour
+ * matches another program. With TOCSIN_SCENARIO_WRITE=1 the files are rewritten from the current output. Review the diff.
  *
  * Thread: one. Programs run in the repository's root. Whatever is handed out here lives as long as the claim's world. */
 #ifndef TOCSIN_TESTS_LIB_SCENARIO_H
