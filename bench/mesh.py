@@ -123,9 +123,11 @@ def silences(node):
 
 
 def until(condition, deadline, every=0.001):
-    """Seconds until it holds; the deadline if it does not."""
+    """Returns the seconds until the condition holds. Raises TimeoutError after the deadline."""
     started = time.monotonic()
-    while not condition() and time.monotonic() - started < deadline:
+    while not condition():
+        if time.monotonic() - started > deadline:
+            raise TimeoutError(f"the condition did not hold within {deadline} s, so there is no measurement")
         time.sleep(every)
     return time.monotonic() - started
 

@@ -32,7 +32,7 @@ receivers:
   webhook_configs: [{url: "http://127.0.0.1:%d/hook", send_resolved: false}]
 """
 
-DEFAULT_TEMPLATES = "/usr/share/prometheus/alertmanager/default.tmpl"
+DEFAULT_TEMPLATES = os.path.join(os.path.dirname(__file__), "../build/peers/root/usr/share/prometheus/alertmanager/default.tmpl")
 ROUNDS = 200 # squared: how often a text is rendered
 BURST = 200 # groups of one turn in side_by_side()
 LABELS = {"alertname": "HighCPU", "job": "node", "severity": "critical"}

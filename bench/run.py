@@ -13,9 +13,8 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import harness  # noqa: E402
 
 KNOWN = sorted(f[:-3] for f in os.listdir(os.path.dirname(os.path.abspath(__file__)))
-               if f.endswith(".py") and f not in ("run.py", "harness.py"))
+               if f.endswith(".py") and f not in ("run.py", "harness.py", "production.py"))
 
-ROWS_MAX = 15  # of a table on the page
 PAGE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "docs", "performance.md")
 
 
@@ -42,7 +41,7 @@ def write_page(opt, tables):
     text += f"## Figures\n\n{peers}; {machine()}{'; --quick' if opt.quick else ''}.\n"
     for title, rows in tables:
         text += f"\n### {title}\n\n| | peer | tocsin | ratio |\n|---|---:|---:|---:|\n"
-        for what, peer, own, unit, more, _ in rows[-6:] if len(rows) > ROWS_MAX else rows:  # sums come last
+        for what, peer, own, unit, more, _ in rows:
             ratio = f"{harness.ratio(peer, own, more):.1f}x" if peer and own else ""
             if not math.isnan(peer + own):
                 text += f"| {what.strip()} | {number(peer)} {unit} | {number(own)} {unit} | {ratio} |\n"
@@ -56,8 +55,8 @@ def main():
     parser.add_argument("--bin", required=True)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--only", default="", help="of the parts of a bench that has several (bursts, tsdb): those with this text")
-    parser.add_argument("--alertmanager", default="/usr/bin/prometheus-alertmanager")
-    parser.add_argument("--prometheus", default="/usr/bin/prometheus")
+    parser.add_argument("--alertmanager", default=shutil.which("prometheus-alertmanager") or shutil.which("alertmanager"))
+    parser.add_argument("--prometheus", default=shutil.which("prometheus"))
     parser.add_argument("--thanos", default=shutil.which("thanos"), help="of longterm, which `all` leaves out without it: Debian has none")
     parser.add_argument("--vmagent", default=shutil.which("vmagent"), help="of scrape; Debian has it in victoria-metrics")
     opt = parser.parse_args()
