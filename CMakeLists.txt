@@ -3,6 +3,10 @@
 cmake_minimum_required(VERSION 3.25)
 project(tocsin VERSION 0.1.0 LANGUAGES C CXX ASM)
 
+if(NOT CMAKE_BUILD_TYPE)
+  set(CMAKE_BUILD_TYPE Release CACHE STRING "Release or Debug" FORCE)
+endif()
+
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
@@ -32,3 +36,9 @@ include(cmake/Libraries.cmake)
 include(cmake/Folders.cmake)
 include(cmake/Ui.cmake)
 include(cmake/Package.cmake)
+
+option(BUILD_TESTING "Build the tests and register them with CTest" ON)
+if(BUILD_TESTING)
+  enable_testing()
+  include(cmake/Tests.cmake)
+endif()

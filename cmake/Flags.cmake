@@ -32,8 +32,12 @@ if(TOCSIN_SANITIZE)
   # gcc's own manual: with sanitizers on, its flow analysis finds uninitialised uses that are none.
   target_compile_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} -fno-sanitize-recover=all
     $<$<C_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
-  # Hundreds of tests are linked, by gold in a third of the time.
-  target_link_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE} $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
+  target_link_options(tocsin_flags INTERFACE -fsanitize=${TOCSIN_SANITIZE})
+  # Hundreds of test programs are linked, which gold does in a third of the time.
+  find_program(GOLD_LINKER ld.gold)
+  if(GOLD_LINKER)
+    target_link_options(tocsin_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fuse-ld=gold>)
+  endif()
 endif()
 if(TOCSIN_COVERAGE)
   # gcov derives most counts from others: an increment that a race loses would make lines seem run that were not.

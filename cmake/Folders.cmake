@@ -1,5 +1,4 @@
-# A static library per folder of src/, a cmocka program per tests/unit/<folder>/<name>_test.c, a program per
-# tests/conformance/*.c and tests/sim/*.c, and with TOCSIN_FUZZ a libFuzzer program per tests/fuzz/*_fuzz.c.
+# Defines a static library for each directory of src/, and the two programs.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tools/floors.txt)
 file(STRINGS tools/floors.txt FLOOR_LINES REGEX "^[0-9]+ ")
 set(ALL_FOLDERS "")
@@ -43,78 +42,4 @@ foreach(program tocsin tocsinctl)
     target_link_libraries(${program} PRIVATE ${ALL_LIBRARIES})
     add_dependencies(${program} tocsin_commit)
   endif()
-endforeach()
-
-file(GLOB_RECURSE lib_sources CONFIGURE_DEPENDS tests/lib/*.c)
-if(lib_sources)
-  add_library(tocsin_testlib STATIC ${lib_sources})
-  # Only base: a unit test must not have to build every folder. What else a fixture calls, its program links.
-  target_include_directories(tocsin_testlib PUBLIC ${PROJECT_SOURCE_DIR}/tests)
-  target_link_libraries(tocsin_testlib PUBLIC tocsin_base PkgConfig::CMOCKA PkgConfig::JANSSON)
-  target_include_directories(tocsin_testlib PUBLIC ${PROJECT_SOURCE_DIR}/tests)
-  set(TESTLIB tocsin_testlib)
-endif()
-set(TEST_INCLUDES ${PROJECT_SOURCE_DIR}/tests)
-set(TEST_LIBS_http tocsin_model) # what tests/lib/scenario.c reads durations and labels with
-
-# Unit tests link their own folder and what is below it: a test that needs more is not a unit test. Routing and scraping are tested on
-# configurations as users write them, so those tests link the reader of files too.
-set(TEST_LIBS_dispatch tocsin_config)
-set(TEST_LIBS_scrape tocsin_config)
-set(TEST_LIBS_regex tocsin_model) # as the next, for tests/lib/scenario.c
-set(TEST_LIBS_yaml tocsin_model)
-set(UNIT_FOLDERS ${ALL_FOLDERS})
-if(TOCSIN_FUZZ)
-  set(UNIT_FOLDERS "")
-endif()
-foreach(folder IN LISTS UNIT_FOLDERS)
-  file(GLOB_RECURSE tests CONFIGURE_DEPENDS tests/unit/${folder}/*_test.c)
-  foreach(test IN LISTS tests)
-    get_filename_component(name ${test} NAME_WE)
-    set(target unit_${folder}_${name})
-    add_executable(${target} ${test})
-    target_include_directories(${target} PRIVATE ${TEST_INCLUDES})
-    target_link_libraries(${target} PRIVATE ${TESTLIB} ${TEST_LIBS_${folder}} tocsin_${folder}
-                          PkgConfig::CMOCKA PkgConfig::JANSSON)
-    set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/unit)
-  endforeach()
-endforeach()
-
-set(TEST_KINDS conformance sim e2e)
-if(TOCSIN_FUZZ)
-  set(TEST_KINDS "")
-endif()
-foreach(kind IN LISTS TEST_KINDS)
-  file(GLOB tests CONFIGURE_DEPENDS tests/${kind}/*.c)
-  foreach(test IN LISTS tests)
-    get_filename_component(name ${test} NAME_WE)
-    set(target ${kind}_${name})
-    add_executable(${target} ${test})
-    target_include_directories(${target} PRIVATE ${TEST_INCLUDES})
-    target_link_libraries(${target} PRIVATE ${TESTLIB} ${ALL_LIBRARIES} PkgConfig::CMOCKA PkgConfig::JANSSON)
-    set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/${kind})
-  endforeach()
-endforeach()
-
-file(GLOB benches CONFIGURE_DEPENDS bench/*.c)
-foreach(bench IN LISTS benches)
-  get_filename_component(name ${bench} NAME_WE)
-  add_executable(bench_${name} EXCLUDE_FROM_ALL ${bench})
-  target_link_libraries(bench_${name} PRIVATE ${TESTLIB} ${ALL_LIBRARIES} PkgConfig::JANSSON)
-  set_target_properties(bench_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bench)
-endforeach()
-
-file(GLOB fuzzers CONFIGURE_DEPENDS tests/fuzz/*_fuzz.c)
-foreach(fuzzer IN LISTS fuzzers)
-  get_filename_component(name ${fuzzer} NAME_WE)
-  if(TOCSIN_FUZZ)
-    add_executable(${name} ${fuzzer})
-    target_link_options(${name} PRIVATE -fsanitize=fuzzer)
-  else() # replays only, for ./dev cover and ./dev mutate
-    add_executable(${name} EXCLUDE_FROM_ALL ${fuzzer} tests/fuzz/replay.c)
-    target_compile_options(${name} PRIVATE -w) # their warnings are for clang to give
-  endif()
-  target_link_libraries(${name} PRIVATE ${TESTLIB} ${ALL_LIBRARIES})
-  target_compile_options(${name} PRIVATE -Wno-missing-prototypes) # libFuzzer's entry point has no header
-  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/fuzz)
 endforeach()

@@ -35,8 +35,11 @@ install(CODE "
 install(FILES deploy/systemd/tocsin.service DESTINATION lib/systemd/system)
 install(FILES deploy/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME tocsin.conf)
 install(PROGRAMS deploy/debian/takeover DESTINATION sbin RENAME tocsin-takeover)
-install(FILES deploy/debian/default DESTINATION /etc/default RENAME tocsin)
-install(FILES config/alertmanager.yml DESTINATION /etc/tocsin RENAME tocsin.yml)
+# Configuration goes to /etc for the prefix /usr, and to etc below any other prefix.
+install(CODE "
+  string(REGEX REPLACE \"^/usr$\" \"\" root \"\${CMAKE_INSTALL_PREFIX}\")
+  file(INSTALL ${PROJECT_SOURCE_DIR}/deploy/debian/default DESTINATION \${root}/etc/default RENAME tocsin)
+  file(INSTALL ${PROJECT_SOURCE_DIR}/config/alertmanager.yml DESTINATION \${root}/etc/tocsin RENAME tocsin.yml)")
 install(FILES README.md deploy/debian/copyright DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(CODE "execute_process(COMMAND gzip -9nc ${PROJECT_SOURCE_DIR}/CHANGELOG.md OUTPUT_FILE ${PROJECT_BINARY_DIR}/changelog.gz)")
 install(FILES ${PROJECT_BINARY_DIR}/changelog.gz DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -8,7 +8,7 @@ RUN apt-get update -qq && ./dev setup build && apt-get install -y -qq --no-insta
 COPY . .
 ARG REVISION=unknown
 RUN PKG_CONFIG_PATH=/opt/curl/lib/pkgconfig cmake -S . -B build/image -G Ninja -DCMAKE_BUILD_TYPE=Release \
-        -DTOCSIN_STATIC_CXX=ON -DTOCSIN_COMMIT=$REVISION -DCMAKE_BUILD_RPATH=/opt/curl/lib \
+        -DBUILD_TESTING=OFF -DTOCSIN_STATIC_CXX=ON -DTOCSIN_COMMIT=$REVISION -DCMAKE_BUILD_RPATH=/opt/curl/lib \
     && ninja --quiet -C build/image tocsin
 RUN deploy/collect-libraries build/image /debug busybox && cp build/image/tocsin /debug/usr/bin/
 # --build-arg TOOLS= makes an image without a shell.

@@ -2,26 +2,37 @@
 """Do the tests notice? Puts one fault at a time into a copy of the tree, built with sanitizers, and prints those that pass.
 
 Lines are drawn uniformly from the functions of all cores, whether tests reach them or not; assertions are left alone, being
-tests themselves. A fault that does not compile does not count. Each meets the tests in C that reach its line (cover.py knows
-them), nearest first, until one fails or hangs. End-to-end tests take no part. Fails if less than 90 % are caught.
+tests themselves. A fault that does not compile does not count. Each meets the tests in C that reach its line (measured in the
+coverage build), nearest first, until one fails or hangs. End-to-end tests take no part. Fails if less than 90 % are caught.
 """
 import argparse
 import bisect
 import collections
+import concurrent.futures
+import contextlib
 import functools
+import glob
+import json
 import os
 import pathlib
 import random
 import re
+import resource
 import shutil
+import signal
+import struct
 import subprocess
 import sys
+import tempfile
+import threading
 
-import cover
-import run
-from cover import tidy
+ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path.append(os.path.join(ROOT, "tools"))
+import tidy  # noqa: E402
 
-COPY = os.path.join(run.ROOT, "build", "mutate")
+JOBS = int(os.environ.get("TOCSIN_JOBS") or os.cpu_count())
+COVERAGE_BUILD = os.path.join(ROOT, "build", "cover")
+COPY = os.path.join(ROOT, "build", "mutate")
 BUILD = os.path.join(COPY, "build", "dev")
 PERCENT_MIN = 90
 PROGRAMS_MAX = 12  # a line of base/ is reached by hundreds
@@ -38,13 +49,74 @@ FAULTS = {
 }
 
 
+def programs():
+    """Returns the command of each C test by the name of its target, as CTest lists them for the coverage build."""
+    listing = subprocess.run(["ctest", "--preset", "cover", "--show-only=json-v1"], cwd=ROOT, capture_output=True, check=True).stdout
+    found = {}
+    for test in json.loads(listing)["tests"]:
+        labels = next(p["value"] for p in test["properties"] if p["name"] == "LABELS")
+        if "fuzz" in labels or ("quick" in labels and not {"e2e", "lint"} & set(labels)):
+            found.setdefault(test["name"].split(".")[0], test["command"])
+    return found
+
+
+def execute(argv, env, cpu_seconds=3600):
+    """Whether it ended well, and the CPU seconds that it took. Who spins is ended by CPU time, which load does not stretch."""
+    process = subprocess.Popen(argv, cwd=ROOT, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0)
+    resource.prlimit(process.pid, resource.RLIMIT_CPU, (cpu_seconds, cpu_seconds))
+    watch = threading.Timer(min(20 * cpu_seconds, 1200), os.killpg, (process.pid, signal.SIGKILL))
+    watch.start()
+    try:
+        _, status, usage = os.wait4(process.pid, 0)
+    finally:
+        watch.cancel()
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+    return status == 0, usage.ru_utime + usage.ru_stime
+
+
+def lines_of(objects):
+    """{file of src/: {line: count}} for files that gcov reads."""
+    files = collections.defaultdict(collections.Counter)
+    out = subprocess.run(["gcov", "--json-format", "--stdout", *objects], cwd=COVERAGE_BUILD, capture_output=True).stdout
+    for text in out.splitlines():
+        for file in json.loads(text)["files"]:
+            path = os.path.relpath(os.path.join(COVERAGE_BUILD, file["file"]), ROOT)
+            if path.startswith("src/"):
+                for line in file["lines"]:
+                    files[path][line["line_number"]] += line["count"]
+    return files
+
+
+def has_counts(path):
+    """Most of what a program links it never enters, and gcov is slow to say so. Counters that are all 0 have a negative length."""
+    with open(path, "rb") as f:
+        data, at = f.read(), 16
+    while at + 8 <= len(data):
+        tag, length = struct.unpack_from("Ii", data, at)
+        if tag == 0x01A10000 and length > 0:
+            return True
+        at += 8 + max(length, 0)
+    return False
+
+
+def measure(argv):
+    """Runs a test of the coverage build. Returns its CPU seconds and the lines that it executed, by file."""
+    with tempfile.TemporaryDirectory() as counters:
+        _, seconds = execute(argv, dict(os.environ, GCOV_PREFIX=counters))
+        objects = [p for p in glob.glob(counters + "/**/src/**/*.gcda", recursive=True) if has_counts(p)]
+        for path in objects:
+            os.symlink(path[len(counters):-2] + "no", path[:-2] + "no")
+        return {"seconds": seconds, "lines": {path: sorted(+counts) for path, counts in lines_of(objects).items()}}
+
+
 def candidates():
     """(file, line number, the line without comments and strings) wherever a fault fits."""
     found = []
     for path in tidy.tracked("src/*.c"):
         if path.split("/")[1] in EDGES or path.endswith("_io.c"):
             continue
-        with open(os.path.join(run.ROOT, path), encoding="utf-8") as f:
+        with open(os.path.join(ROOT, path), encoding="utf-8") as f:
             code = re.sub(r"\b(?:ASSERT\w*|_Static_assert)\([^;]*;", lambda m: re.sub(".", " ", m[0]), tidy.strip(f.read()))
         inside = False
         for number, line in enumerate(code.split("\n"), 1):
@@ -75,13 +147,13 @@ def copy_tree():
     shutil.rmtree(COPY, ignore_errors=True)
     for path in tidy.tracked():
         os.makedirs(os.path.dirname(os.path.join(COPY, path)), exist_ok=True)
-        shutil.copy(os.path.join(run.ROOT, path), os.path.join(COPY, path))
+        shutil.copy(os.path.join(ROOT, path), os.path.join(COPY, path))
     subprocess.run(["cmake", "--preset", "dev", "-DTOCSIN_UI=OFF", "-DCMAKE_SUPPRESS_REGENERATION=ON",
                     "-DCMAKE_RANLIB=/bin/true"], cwd=COPY, check=True, stdout=subprocess.DEVNULL)
 
 
 def builds(target):
-    return subprocess.run(["ninja", "-C", BUILD, f"-j{run.JOBS}", target], capture_output=True).returncode == 0
+    return subprocess.run(["ninja", "-C", BUILD, f"-j{JOBS}", target], capture_output=True).returncode == 0
 
 
 def main():
@@ -89,17 +161,19 @@ def main():
     parser.add_argument("count", nargs="?", type=int, default=200)
     parser.add_argument("seed", nargs="?", type=int, default=random.randrange(100000))
     opt = parser.parse_args()
-    run.private_tmp()
-    results, counted, tests, lines = cover.survey([], e2e=False), cover.countable(), cover.programs(), candidates()
+    tests, lines = programs(), candidates()
+    with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
+        results = dict(zip(tests, pool.map(measure, tests.values())))
+    counted = lines_of(glob.glob(COVERAGE_BUILD + "/CMakeFiles/*/src/**/*.gcno", recursive=True))
     copy_tree()
-    env = run.environment()
-    env["ASAN_OPTIONS"] += ":hard_rss_limit_mb=4096:symbolize=0"
+    env = dict(os.environ, ASAN_OPTIONS="hard_rss_limit_mb=4096:symbolize=0")
     print(f"seed {opt.seed}, of {len(lines)} lines", flush=True)
 
     def passes(name):
         if not builds(name):
             sys.exit(f"{name} does not build")
-        return cover.execute([os.path.join(BUILD, tests[name][0]), *tests[name][1:]], env, int(5 + 15 * results[name]["seconds"]))[0]
+        command = [word.replace(COVERAGE_BUILD, BUILD) for word in tests[name]]
+        return execute(command, env, int(5 + 15 * results[name]["seconds"]))[0]
 
     passes_without_fault = functools.cache(passes)
     rng, tried, caught = random.Random(opt.seed), collections.Counter(), collections.Counter()

@@ -4,6 +4,7 @@
 usage: tools/analyze.py [PATH...]    Files that have not changed are not analysed again.
 A file that cppcheck cannot parse fails too, since nothing in it was looked at. It stumbles over `a ? (type){ 0 } : b`."""
 import os
+import shutil
 import subprocess
 import sys
 
@@ -41,6 +42,9 @@ def is_excused(check, path):
 
 
 def main():
+    if not shutil.which("cppcheck"):
+        print("SKIP: optional program is missing: cppcheck")
+        sys.exit(77)
     sources = [path for path in tracked(*sys.argv[1:] or ["src"]) if path.endswith((".c", ".cc"))]
     os.makedirs(os.path.join(ROOT, "build", "cppcheck"), exist_ok=True)
     done = subprocess.run(["cppcheck", "--quiet", "--enable=warning,portability", "--std=c11", "--library=posix", "--library=gnu", "-Isrc",

@@ -210,7 +210,7 @@ def session(binary, name):
     return results
 
 
-def tables_of_many_lines_are_amtools():
+def test_tables_of_many_lines_are_amtools():
     """What breaks lines and columns in a table breaks them in the same places."""
     server = Server(CONFIG)
     set_up(server.port)
@@ -222,7 +222,7 @@ def tables_of_many_lines_are_amtools():
         assert told[0][0] == 0 and told[0] == told[1], f"{line}\n{told[0][1]}\n{told[1][1]}"
 
 
-def every_command_prints_the_same_against_both():
+def test_every_command_prints_the_same_against_both():
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         peers, ours = pool.map(session, ("prometheus-alertmanager", None), ("alertmanager", "tocsin"))
     different = []
@@ -242,8 +242,7 @@ def every_command_prints_the_same_against_both():
 
 # ---- the recorded session ----
 
-SHARED = os.path.abspath(os.environ.get("TOCSIN_SHARED", os.path.join(ROOT, "..", "shared")))
-RECORDED = os.path.join(SHARED, "conformance", "alertmanager", "amtool.jsonl")
+RECORDED = os.path.join(CASES, "alertmanager", "amtool.jsonl")
 A_UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 A_TIME = re.compile(r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)")
 # The files that the session names, as far as their content can be seen in what was recorded.
@@ -255,8 +254,6 @@ NEWER_FIELDS = ("mutedBy", "uptime", "versionInfo")
 
 
 def recorded():
-    if not os.path.exists(RECORDED):
-        raise Skip("../shared not there")
     with open(RECORDED, encoding="utf-8") as f:
         return [json.loads(line) for line in f if line.strip()]
 
@@ -343,12 +340,8 @@ class Recording:
         return None
 
 
-def the_recorded_session_is_repeated():
+def test_the_recorded_session_is_repeated():
     session = Recording(recorded())
     wrong = [problem for problem in map(session.repeat, session.rows) if problem]
     print(f"     {len(session.rows) - len(wrong)} of {len(session.rows)} recorded commands are repeated")
     assert not wrong, "\n".join(wrong)
-
-
-if __name__ == "__main__":
-    main([every_command_prints_the_same_against_both, tables_of_many_lines_are_amtools, the_recorded_session_is_repeated])

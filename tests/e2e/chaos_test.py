@@ -1,18 +1,20 @@
 """A bad week in minutes: three replicas under load, while a scheduler breaks them and all that they depend on. At least one replica is
 whole at any time. Afterwards a model that has only seen what was sent and what was told says what is missing. `./dev chaos SECONDS SEED`
 runs it for longer; the seed repeats the plan, not the interleaving. With TOCSIN_KEEP=1 the logs and the story of a run are kept."""
-# build: release
-import argparse
 import collections
 import contextlib
 import itertools
 import math
 import re
 
+import pytest
+
 from net_cluster_lib import *
 from net_lib import Resolver, Tmpfs
 from s3_server import S3
 from tsdb_lib import write_request
+
+pytestmark = pytest.mark.release
 
 SEND_EVERY, ALERT_TTL, GROUP_INTERVAL = 3, 30, 5
 TOLD_WITHIN = 20  # while one replica is whole: it may have to wait for both others' turns. An alert that ends sooner may go untold
@@ -444,20 +446,15 @@ def show(seconds, seed, result):
         print(f"| {what} | {found} |", flush=True)
 
 
-def a_bad_minute_loses_nothing():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--seconds", type=int, default=30)
-    parser.add_argument("--seed", type=int, default=23)  # its half minute has every kind of fault
-    parser.add_argument("--without", default="", help="kinds of fault, with commas")
-    opt, _ = parser.parse_known_args()
-    result = play(opt.seconds, opt.seed, [kind for kind in OF_REPLICAS + OF_OTHERS if kind not in opt.without.split(",")])
-    show(opt.seconds, opt.seed, result)
+def test_a_bad_minute_loses_nothing():
+    seconds = integer_setting("SECONDS", 30)
+    seed = integer_setting("SEED", 23)  # The first 30 seconds of this seed contain every kind of fault.
+    excluded = os.environ.get("TOCSIN_CHAOS_WITHOUT", "").split(",")
+    result = play(seconds, seed, [kind for kind in OF_REPLICAS + OF_OTHERS if kind not in excluded])
+    show(seconds, seed, result)
     for what in ("missed", "silences lost", "samples lost", "blocks not in the bucket"):
-        assert not result[what], f"seed {opt.seed}: {what}: {result[what]}"
+        assert not result[what], f"seed {seed}: {what}: {result[what]}"
     unexplained = [f for f in result["doubled"] if f[-1][0] not in (*PARTITIONS, HALTED)]
-    assert not unexplained, f"seed {opt.seed}: doubled without a partition: {unexplained}"
+    assert not unexplained, f"seed {seed}: doubled without a partition: {unexplained}"
     for what in ("told though silenced", "resolved too early"):
-        assert not [f for f in result[what] if f[-1] == ["nothing"]], f"seed {opt.seed}: {what} without trouble: {result[what]}"
-
-
-main([a_bad_minute_loses_nothing])
+        assert not [f for f in result[what] if f[-1] == ["nothing"]], f"seed {seed}: {what} without trouble: {result[what]}"

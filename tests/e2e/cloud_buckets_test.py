@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Buckets of the types GCS and AZURE: a server ships blocks into one, a compactor joins them, and no sample is missing. The stand-ins check who asks,
 and each body's MD5."""
 import base64
@@ -13,7 +12,7 @@ import urllib.parse
 from email.utils import formatdate
 
 from compact_test import START, dump, metas, samples_of
-from harness import TOCSIN, free_port, main, run, scratch, wait_for
+from harness import TOCSIN, free_port, run, scratch, wait_for
 from local_servers import Gate, write
 from s3_server import S3
 from shipping_test import make_data, server
@@ -145,7 +144,7 @@ def ship_and_compact(cloud, bucket_flag):
     assert dump(cloud.bucket()) == before
 
 
-def google_is_asked_with_one_token_a_process():
+def test_google_is_asked_with_one_token_a_process():
     cloud = Google()
     os.environ["STORAGE_EMULATOR_HOST"] = cloud.address
     account = {"type": "authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "r", "token_uri": f"http://{cloud.address}/token"}
@@ -153,7 +152,7 @@ def google_is_asked_with_one_token_a_process():
     assert [login["refresh_token"] for login in cloud.logins] == ["r"] * 3, cloud.logins
 
 
-def azure_is_asked_with_a_key_and_gets_its_container():
+def test_azure_is_asked_with_a_key_and_gets_its_container():
     cloud = Azure()
     code, said = compact(azure_flag(cloud.address, "AccountKey=" + b64(b"another")))
     assert code == 1 and "Who are you?" in said, said
@@ -162,7 +161,7 @@ def azure_is_asked_with_a_key_and_gets_its_container():
     ship_and_compact(cloud, azure_flag(cloud.address, "AccountKey=" + b64(KEY)))
 
 
-def a_shared_access_signature_is_sent_and_never_logged():
+def test_a_shared_access_signature_is_sent_and_never_logged():
     signature = "SharedAccessSignature=sv=1&sig=s%2Bcret"
     code, said = compact(azure_flag(Azure().address, signature))
     assert code == 0, said
@@ -170,7 +169,7 @@ def a_shared_access_signature_is_sent_and_never_logged():
     assert code == 1 and "refused" in said and "cret" not in said, said
 
 
-def an_application_signs_in_before_azure_is_asked():
+def test_an_application_signs_in_before_azure_is_asked():
     cloud = Cloud()
     application = flag("AZURE", storage_account="account", container="b", az_tenant_id="t", client_id="c", client_secret="sesame", max_retries=1)
     for login, why in (cloud.address, "account.blob.core.windows.net"), ("127.0.0.1:1", "could not get a token"):
@@ -187,7 +186,7 @@ class Keyed(S3):
             request.answer(403)
 
 
-def s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not():
+def test_s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not():
     keys = b"<AccessKeyId>WEB</AccessKeyId><SecretAccessKey>sesame</SecretAccessKey><SessionToken>session</SessionToken>"
     sts, refusing = Gate(answer=lambda _: (200, {}, keys)), Gate(answer=lambda _: (403, {}, b"<Message>Not you.</Message>"))
     env = {"AWS_ACCESS_KEY_ID": "", "AWS_ROLE_ARN": "r", "AWS_WEB_IDENTITY_TOKEN_FILE": write(scratch() + "/token", "sesame"), "AWS_REGION": "",
@@ -211,12 +210,12 @@ class Redirecting(S3):
             super().serve(request, body)
 
 
-def a_list_that_does_not_go_on_is_an_error():
+def test_a_list_that_does_not_go_on_is_an_error():
     code, said = compact("--objstore.config=" + Endless().config)
     assert code == 1 and "same page" in said, said
 
 
-def a_redirected_upload_is_no_upload():
+def test_a_redirected_upload_is_no_upload():
     shipper = server(make_data(2), free_port(), "--objstore.config=" + Redirecting().config)
     wait_for("the complaint", lambda: "302 Found" in shipper.output())
     assert "upload new block" not in shipper.output()
@@ -231,12 +230,6 @@ def peak_of_shipping(file_bytes):
         return int(re.search(r"VmHWM:\s*(\d+)", f.read())[1]) << 10
 
 
-def an_upload_costs_no_memory_by_its_size():
+def test_an_upload_costs_no_memory_by_its_size():
     more = peak_of_shipping(60 << 20) - peak_of_shipping(1 << 20)
     assert more < 30 << 20, more
-
-
-if __name__ == "__main__":
-    main([google_is_asked_with_one_token_a_process, azure_is_asked_with_a_key_and_gets_its_container, a_shared_access_signature_is_sent_and_never_logged,
-          an_application_signs_in_before_azure_is_asked, s3_is_asked_with_the_keys_of_a_web_identity_or_it_is_said_why_not,
-          a_list_that_does_not_go_on_is_an_error, a_redirected_upload_is_no_upload, an_upload_costs_no_memory_by_its_size])

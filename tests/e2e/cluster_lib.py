@@ -11,7 +11,7 @@ from collections import Counter
 
 from harness import *
 
-AM = "/usr/bin/prometheus-alertmanager"
+AM = "prometheus-alertmanager"
 CONFIG = """
 route: {{receiver: hook, group_by: [alertname], group_wait: {wait}, group_interval: {interval}, repeat_interval: 4h}}
 receivers:

@@ -1,12 +1,14 @@
 """The invariants of the simulator in real processes: three tocsin nodes, each in a network namespace, whose network is cut, loses in
 one direction or in all, heals, and whose names move. Needs root, ip and nft."""
-# build: release
-# long
+import pytest
+
 from net_cluster_lib import *
 from net_lib import Resolver
 
+pytestmark = [pytest.mark.release, pytest.mark.long]
 
-def a_partition_notifies_on_both_sides_and_heals():
+
+def test_a_partition_notifies_on_both_sides_and_heals():
     c = NetCluster(3)
     try:
         both = c.nodes[0].make_silence("both")
@@ -34,7 +36,7 @@ def a_partition_notifies_on_both_sides_and_heals():
         c.end()
 
 
-def loss_in_one_direction_doubles_nothing():
+def test_loss_in_one_direction_doubles_nothing():
     c = NetCluster(3)
     try:
         c.net.rules(2, f"ip saddr {NET}.10 udp dport {PORT}")
@@ -49,7 +51,7 @@ def loss_in_one_direction_doubles_nothing():
         c.end()
 
 
-def thirty_percent_loss_doubles_nothing():
+def test_thirty_percent_loss_doubles_nothing():
     c = NetCluster(3)
     try:
         for i in range(3):
@@ -67,7 +69,7 @@ def thirty_percent_loss_doubles_nothing():
         c.end()
 
 
-def a_name_that_moves_is_followed():
+def test_a_name_that_moves_is_followed():
     c = NetCluster(3, start=False)
     try:
         addresses = [f"{NET}.99"]  # nobody lives there
@@ -91,7 +93,7 @@ def a_name_that_moves_is_followed():
         c.end()
 
 
-def a_request_that_was_given_up_does_not_arrive_when_the_network_is_back():
+def test_a_request_that_was_given_up_does_not_arrive_when_the_network_is_back():
     c = NetCluster(1, interval="1s")
     try:
         def inside(*argv):
@@ -108,7 +110,3 @@ def a_request_that_was_given_up_does_not_arrive_when_the_network_is_back():
         wait_for("the kernel has given it up, too", lambda: not waits_to_be_sent(), 20, 0.2)
     finally:
         c.end()
-
-
-main([a_partition_notifies_on_both_sides_and_heals, loss_in_one_direction_doubles_nothing, thirty_percent_loss_doubles_nothing,
-      a_name_that_moves_is_followed, a_request_that_was_given_up_does_not_arrive_when_the_network_is_back])

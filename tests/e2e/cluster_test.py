@@ -1,11 +1,13 @@
 """Three replicas, one notification: bursts, a killed node, a load balancer in front, restarts, TLS, encryption, and a cluster mixed with
 Debian's Alertmanager."""
-# build: release
-# peers
+import pytest
+
 from cluster_lib import *
 
+pytestmark = pytest.mark.release
 
-def five_hundred_groups_are_notified_once_each():
+
+def test_five_hundred_groups_are_notified_once_each():
     c = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"burst{i}" for i in range(500)]
     c.fire(names)
@@ -15,7 +17,8 @@ def five_hundred_groups_are_notified_once_each():
     assert sum(c.heard().values()) == 500 and sum(c.heard("resolved").values()) == 500
 
 
-def a_killed_node_loses_nothing_and_comes_back_with_all():
+@pytest.mark.quick
+def test_a_killed_node_loses_nothing_and_comes_back_with_all():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(30)}
     names = [f"before{i}" for i in range(50)]
@@ -36,7 +39,7 @@ def a_killed_node_loses_nothing_and_comes_back_with_all():
     c.expect_once(names + later, quiet=0)
 
 
-def a_load_balancer_may_tell_each_alert_to_one_node_only():
+def test_a_load_balancer_may_tell_each_alert_to_one_node_only():
     c = Cluster("tocsin", "tocsin", "tocsin")
     names = [f"spread{i}" for i in range(120)]
     chance = random.Random(7)
@@ -53,7 +56,7 @@ def a_load_balancer_may_tell_each_alert_to_one_node_only():
     assert sum(c.heard().values()) == len(names)
 
 
-def restarts_one_after_another_repeat_nothing():
+def test_restarts_one_after_another_repeat_nothing():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(5)}
     names = [f"steady{i}" for i in range(40)]
@@ -68,7 +71,7 @@ def restarts_one_after_another_repeat_nothing():
     c.expect_once(names)
 
 
-def a_replica_without_a_directory_is_not_ready_before_it_has_the_silences():
+def test_a_replica_without_a_directory_is_not_ready_before_it_has_the_silences():
     """Or a rollout would take the next one away, and the last copy with it."""
     c = Cluster("tocsin", "tocsin")
     old, new = c.nodes
@@ -82,7 +85,7 @@ def a_replica_without_a_directory_is_not_ready_before_it_has_the_silences():
     assert sid in new.silences()
 
 
-def a_receiver_that_recovers_hears_each_group_once(first_dies=False):
+def test_a_receiver_that_recovers_hears_each_group_once(first_dies=False):
     def take(_, __, body):
         if not recovered.is_set():
             return 500
@@ -102,11 +105,11 @@ def a_receiver_that_recovers_hears_each_group_once(first_dies=False):
     c.expect_once(names)
 
 
-def a_receiver_that_recovers_hears_each_group_once_without_the_first_replica():
-    a_receiver_that_recovers_hears_each_group_once(first_dies=True)
+def test_a_receiver_that_recovers_hears_each_group_once_without_the_first_replica():
+    test_a_receiver_that_recovers_hears_each_group_once(first_dies=True)
 
 
-def two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
+def test_two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
     """Each retry is due when the attempt before it has failed."""
     def only_the_last_gets_through(_, __, body):
         if json.loads(body)["externalURL"].endswith(f":{last.port}"):
@@ -122,7 +125,7 @@ def two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn():
     assert through.wait(45), "by Alertmanager's timetable it is told after 31 s"
 
 
-def a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager():
+def test_a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager():
     """The others cannot tell it from a page that never arrived."""
     for kind in ("am", "tocsin"):
         def kill_the_sender(n, _, body):
@@ -135,7 +138,7 @@ def a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager(
         wait_for(f"{kind}: it is told again", lambda: c.heard()["page"] == 2, 30, 0.1)
 
 
-def an_end_that_arrives_after_the_next_start_is_not_the_last_word():
+def test_an_end_that_arrives_after_the_next_start_is_not_the_last_word():
     """The first "resolved" is slow on its way. Meanwhile another replica tells the end, and that the alert fires anew."""
     for kind in ("am", "tocsin"):
         taken, arrives = [], threading.Event()
@@ -154,7 +157,7 @@ def an_end_that_arrives_after_the_next_start_is_not_the_last_word():
         wait_for(f"{kind}: it is put right", lambda: taken[:5] == ["firing", "resolved", "firing", "resolved", "firing"], 15, 0.1)
 
 
-def a_late_answer_does_not_hide_the_next_start():
+def test_a_late_answer_does_not_hide_the_next_start():
     """The receiver takes all in order, but answers the first late: after another replica has told the end, as the alert fires anew."""
     answers = threading.Event()
     c = Cluster("tocsin", "tocsin", sink=Sink(answer=lambda n, *_: 200 if n or answers.wait(30) else 500), peer_timeout=1, wait="2s", interval="1s")
@@ -167,7 +170,8 @@ def a_late_answer_does_not_hide_the_next_start():
     wait_for("it is paged", lambda: c.sink.bodies()[-1]["status"] == "firing", 15, 0.1)
 
 
-def silences_and_notifications_cross_a_mixed_cluster():
+@pytest.mark.quick
+def test_silences_and_notifications_cross_a_mixed_cluster():
     c = Cluster("am", "am", "tocsin")
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
     for node in c.nodes:
@@ -181,7 +185,7 @@ def silences_and_notifications_cross_a_mixed_cluster():
     c.expect_once(names)
 
 
-def debians_alertmanagers_and_we_agree_over_mutual_tls():
+def test_debians_alertmanagers_and_we_agree_over_mutual_tls():
     folder = scratch()
     c = Cluster("am", "am", "tocsin", extra=[f"--cluster.tls-config={certificates(folder)}"])
     ids = [post_silence(n.port, silence({"tag": n.name})) for n in c.nodes]
@@ -191,7 +195,7 @@ def debians_alertmanagers_and_we_agree_over_mutual_tls():
     c.expect_once(["secret"])
 
 
-def a_new_certificate_is_used_without_a_restart():
+def test_a_new_certificate_is_used_without_a_restart():
     folder = scratch()
     c = Cluster("tocsin", "tocsin", extra=[f"--cluster.tls-config={certificates(folder)}"])
 
@@ -204,7 +208,7 @@ def a_new_certificate_is_used_without_a_restart():
     wait_for("the other has it", lambda: id in c.nodes[1].silences(), 10)
 
 
-def a_shared_key_encrypts_and_a_wrong_one_is_refused():
+def test_a_shared_key_encrypts_and_a_wrong_one_is_refused():
     folder = scratch()
     right, other = os.urandom(32), os.urandom(16)
     c = Cluster("tocsin", "tocsin", extra=[f"--cluster.secret-key-file={key_file(folder, right)}"])
@@ -220,14 +224,3 @@ def a_shared_key_encrypts_and_a_wrong_one_is_refused():
     assert sid not in stranger.silences() | plain.silences()
     refused = {k: v for k, v in samples(c.nodes[0].port).items() if "crypt" in k}
     assert sum(refused.values()) > 0, refused
-
-
-main([five_hundred_groups_are_notified_once_each, a_killed_node_loses_nothing_and_comes_back_with_all,
-      a_load_balancer_may_tell_each_alert_to_one_node_only, restarts_one_after_another_repeat_nothing,
-      a_replica_without_a_directory_is_not_ready_before_it_has_the_silences,
-      a_receiver_that_recovers_hears_each_group_once, a_page_whose_sender_dies_before_the_answer_is_sent_again_as_by_alertmanager,
-      a_receiver_that_recovers_hears_each_group_once_without_the_first_replica,
-      an_end_that_arrives_after_the_next_start_is_not_the_last_word, a_late_answer_does_not_hide_the_next_start,
-      two_replicas_whose_deliveries_fail_slowly_leave_the_third_its_turn, silences_and_notifications_cross_a_mixed_cluster,
-      debians_alertmanagers_and_we_agree_over_mutual_tls, a_new_certificate_is_used_without_a_restart,
-      a_shared_key_encrypts_and_a_wrong_one_is_refused])

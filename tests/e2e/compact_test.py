@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`tocsin compact` as a process: killed at any moment it loses nothing, a group that needs people is named, and what is wrong on the command
 line ends it. The bucket is a folder, its blocks are made by tocsinctl."""
 import json
@@ -7,7 +6,7 @@ import random
 import shutil
 import time
 
-from harness import OPT, TOCSIN, TOCSINCTL, Process, call, free_port, main, run, samples, scratch, wait_for
+from harness import TOCSIN, TOCSINCTL, Process, call, free_port, run, samples, scratch, wait_for
 
 START = 1740787200  # midnight
 HOUR = 3600
@@ -73,7 +72,7 @@ def dump(bucket, all_blocks=False, server=None):
     return samples_of(folder)
 
 
-def killed_at_any_moment_it_loses_no_sample():
+def test_killed_at_any_moment_it_loses_no_sample():
     """Not even if there are two, which nobody should want."""
     bucket = make_bucket(56, step=600)
     before = dump(bucket)
@@ -97,7 +96,7 @@ def killed_at_any_moment_it_loses_no_sample():
     assert code == 0 and len(list(metas(bucket))) == len(left) and dump(bucket) == before, out + err
 
 
-def a_group_that_needs_people_is_named_and_the_others_go_on():
+def test_a_group_that_needs_people_is_named_and_the_others_go_on():
     bucket = make_bucket(10, ("a", "b"))
     first = next(m for m, _ in metas(bucket) if m["thanos"]["labels"]["server"] == "a")
     copy = first["ulid"][:-3] + "ZZZ"
@@ -123,7 +122,7 @@ def a_group_that_needs_people_is_named_and_the_others_go_on():
     assert [b["marks"] for b in json.loads(out) if b["ulid"] == copy] == [["no-compact"]], out + err
 
 
-def samples_outside_of_their_blocks_time_are_not_dropped():
+def test_samples_outside_of_their_blocks_time_are_not_dropped():
     bucket = make_bucket(12)
     first = next(m for m, _ in metas(bucket) if m["minTime"] == START * 1000)
     with open(os.path.join(bucket, first["ulid"], "meta.json"), "w", encoding="utf-8") as f:
@@ -132,7 +131,7 @@ def samples_outside_of_their_blocks_time_are_not_dropped():
     assert code == 1 and "outside of its time" in out + err, out + err
 
 
-def a_selector_takes_variables_from_the_environment():
+def test_a_selector_takes_variables_from_the_environment():
     bucket = make_bucket(12, servers=("a", "b"))
     others = "--selector.relabel-config=[{action: drop, source_labels: [server], regex: '$(OTHER)$(NONE)', unknown: key}]"
     code, out, err = run(command(bucket, others), env={"OTHER": "b", "NONE": ""})
@@ -140,12 +139,12 @@ def a_selector_takes_variables_from_the_environment():
     assert {meta["thanos"]["labels"]["server"] for meta, marked in metas(bucket) if marked} == {"a"}
 
 
-def flags_that_all_roles_have_may_come_before_its_name():
+def test_flags_that_all_roles_have_may_come_before_its_name():
     code, out, err = run([TOCSIN, "--log.level", "warn", "--debug.name=query", "@/dev/stdin"], stdin="\n".join(command(scratch())[1:]))
     assert code == 0 and "flag=debug.name" in err and "level=INFO" not in err, out + err
 
 
-def what_is_wrong_on_the_command_line_ends_it():
+def test_what_is_wrong_on_the_command_line_ends_it():
     bucket = scratch()
     for more, text in ((["--no-such-flag"], "unknown long flag '--no-such-flag'"),
                        (["--deduplication.func=penalty"], "at least one replica label"),
@@ -158,10 +157,3 @@ def what_is_wrong_on_the_command_line_ends_it():
         assert code == 1 and text in out + err, (more, code, out + err)
     code, out, err = run([TOCSIN, "compact", f"--http-address=127.0.0.1:{free_port()}"])
     assert code == 1 and "objstore.config" in out + err, out + err
-
-
-if __name__ == "__main__":
-    main([killed_at_any_moment_it_loses_no_sample, a_group_that_needs_people_is_named_and_the_others_go_on,
-          a_selector_takes_variables_from_the_environment,
-          flags_that_all_roles_have_may_come_before_its_name,
-          what_is_wrong_on_the_command_line_ends_it, samples_outside_of_their_blocks_time_are_not_dropped])

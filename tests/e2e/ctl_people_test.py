@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """tocsinctl as a person on call uses it: several replicas as one, acknowledging, what a silence mutes, tables that fit the terminal."""
 import contextlib
 import fcntl
@@ -9,7 +8,7 @@ import struct
 import subprocess
 import termios
 
-from harness import TOCSINCTL, Process, Server, alert, call, free_port, get_json, main, post_alerts, run, scratch, silence, wait_for
+from harness import TOCSINCTL, Process, Server, alert, call, free_port, get_json, post_alerts, run, scratch, silence, wait_for
 
 CONFIG = "route: {receiver: all, group_wait: 1h}\nreceivers: [{name: all}]\n"
 
@@ -36,7 +35,7 @@ def on_a_terminal(columns, *argv):
     return text.decode().split("\r\n")[:-1]
 
 
-def a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
+def test_a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     url = f"--alertmanager.url=http://127.0.0.1:{s.port}"
@@ -52,7 +51,7 @@ def a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others():
         assert len(lines) == 2 and all(len(line) <= width for line in lines) and lines[1].split()[0] in shown, lines
 
 
-def a_silence_says_when_it_mutes_nothing():
+def test_a_silence_says_when_it_mutes_nothing():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     code, out, err = ctl([s], "-v", "silence", "add", "PodCrashing", "pod=web-9", "-c", "x")
@@ -63,7 +62,7 @@ def a_silence_says_when_it_mutes_nothing():
     assert "mutes 3 alerts now" in ctl([s], "-v", "silence", "add", "PodCrashing", "-c", "x")[2]
 
 
-def a_silence_by_fingerprint_mutes_that_alert_alone():
+def test_a_silence_by_fingerprint_mutes_that_alert_alone():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     chosen = get_json(s.port, "/api/v2/alerts")[1]
@@ -74,7 +73,7 @@ def a_silence_by_fingerprint_mutes_that_alert_alone():
         assert code == 1 and why in err, err
 
 
-def an_acknowledgement_ends_with_the_alert():
+def test_an_acknowledgement_ends_with_the_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
     code, out, err = ctl([s], "alert", "ack", "PodCrashing", "pod=web-1", "-a", "ann")
@@ -82,7 +81,7 @@ def an_acknowledgement_ends_with_the_alert():
     assert code == 0 and made["annotations"] == {"until": "resolved"} and made["createdBy"] == "ann", err
 
 
-def replicas_are_one_view_and_their_differences_are_named():
+def test_replicas_are_one_view_and_their_differences_are_named():
     a, b = Server(CONFIG), Server(CONFIG)
     three = pods()
     post_alerts(a.port, *three)
@@ -101,7 +100,7 @@ def replicas_are_one_view_and_their_differences_are_named():
     assert code == 1 and "cannot be repeated" in err, err
 
 
-def pods_that_differ_at_the_end_of_long_names_are_told_apart():
+def test_pods_that_differ_at_the_end_of_long_names_are_told_apart():
     s = Server(CONFIG)
     ends = ("x2k9f", "x8h2q", "zz81b")
     post_alerts(s.port, *(alert("KubeDeploymentReplicasMismatchForTooLong", {"namespace": "shop", "pod": "checkout-service-7d9f8b6c5d-" + end},
@@ -111,7 +110,7 @@ def pods_that_differ_at_the_end_of_long_names_are_told_apart():
         assert all(len(line) <= columns for line in lines) and all(end in "".join(lines) for end in ends), lines
 
 
-def an_alert_that_nobody_hears_of_says_so():
+def test_an_alert_that_nobody_hears_of_says_so():
     s = Server("""
 route:
   receiver: down
@@ -134,13 +133,13 @@ receivers: [{name: "null"}, {name: down, webhook_configs: [{url: "http://127.0.0
     assert ctl([s], "alert")[1].count("active") == 4, "a pipe gets amtool's"
 
 
-def a_replica_that_never_met_its_peer_says_so():
+def test_a_replica_that_never_met_its_peer_says_so():
     s = Server(CONFIG, cluster=f"127.0.0.1:{free_port()}", extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"])
     wait_for("the warning", lambda: "has never reached 1 of its peers" in ctl([s], "-v", "cluster")[2], 60, 0.2)
     assert ctl([s], "cluster")[::2] == (0, "") and ctl([s], "check", "healthy")[0] == 0
 
 
-def a_label_cannot_command_the_terminal():
+def test_a_label_cannot_command_the_terminal():
     s = Server(CONFIG)
     post_alerts(s.port, alert("Evil", {"a": "\x1b]0;title\x07\x9b2J"}))
     for verb in ("alert", "alert -o extended", "alert -o json", "alert why Evil", "alert watch --count=1 -o extended"):
@@ -148,14 +147,14 @@ def a_label_cannot_command_the_terminal():
         assert "title" in shown and not re.search("\x1b]|\x07|\x9b", shown), (verb, shown)
 
 
-def a_backup_to_a_full_disk_fails():
+def test_a_backup_to_a_full_disk_fails():
     url = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}"
     with open("/dev/full", "r+b") as full:
         done = subprocess.run([TOCSINCTL, url, "silence", "-o", "json"], stdout=full, stderr=subprocess.PIPE, timeout=60)
     assert done.returncode == 1 and b"no space left" in done.stderr, done.stderr
 
 
-def long_work_shows_how_far_it_is():
+def test_long_work_shows_how_far_it_is():
     url, folder = f"--alertmanager.url=http://127.0.0.1:{Server(CONFIG).port}", scratch()
     samples = "".join(f"m 1 {t}\n" for t in range(20000)) + "# EOF\n"
     for text, verb, more, what in ((json.dumps([silence({"a": str(i)}) for i in range(4)]), "silence import", url, "importing silences"),
@@ -169,7 +168,7 @@ def long_work_shows_how_far_it_is():
         assert run([TOCSINCTL, *argv])[::2] == (0, "")
 
 
-def a_listener_shows_the_notifications_that_it_is_sent():
+def test_a_listener_shows_the_notifications_that_it_is_sent():
     port = free_port()
     listener = Process([TOCSINCTL, "listen", f"127.0.0.1:{port}", "--count=1"])
     wait_for("the listener", lambda: call(port, "GET", "/")[0] == 405, 60)
@@ -177,11 +176,3 @@ def a_listener_shows_the_notifications_that_it_is_sent():
     post_alerts(s.port, alert("Down", {}, {"summary": "it is down"}))
     assert listener.p.wait(60) == 0
     assert re.search(r"NOTIFICATION  firing .* to me.*\n +firing .*Down.*  it is down\n", listener.output()), listener.output()
-
-
-if __name__ == "__main__":
-    main([a_terminal_gets_a_line_an_alert_that_tells_it_from_the_others, a_silence_says_when_it_mutes_nothing,
-          a_silence_by_fingerprint_mutes_that_alert_alone, an_acknowledgement_ends_with_the_alert,
-          replicas_are_one_view_and_their_differences_are_named, pods_that_differ_at_the_end_of_long_names_are_told_apart,
-          an_alert_that_nobody_hears_of_says_so, a_replica_that_never_met_its_peer_says_so, a_label_cannot_command_the_terminal,
-          a_backup_to_a_full_disk_fails, long_work_shows_how_far_it_is, a_listener_shows_the_notifications_that_it_is_sent])

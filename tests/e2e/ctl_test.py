@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """tocsinctl beside Debian's amtool: the same command lines against servers in the same state give the same stdout and exit code; and
 what tocsinctl can beyond it. What a silence's id or the present minute is differs from run to run and is replaced."""
 import fcntl
@@ -15,7 +14,9 @@ import termios
 import threading
 import time
 
-from harness import TOCSINCTL, Server, Sink, Skip, call, get_json, main, rfc3339, run, scratch, wait_for
+import pytest
+
+from harness import TOCSINCTL, Server, Sink, call, get_json, require_program, rfc3339, run, scratch, wait_for
 from local_servers import Gate, write
 
 CONFIG = """
@@ -260,15 +261,15 @@ def compare(lines, server):
     assert not wrong, f"{len(wrong)} of {count} differ:\n" + "\n".join(wrong)
 
 
-def commands_against_a_server_are_amtools():
+def test_commands_against_a_server_are_amtools():
     compare(AGAINST_A_SERVER, True)
 
 
-def commands_without_a_server_are_amtools():
+def test_commands_without_a_server_are_amtools():
     compare(WITHOUT_A_SERVER, False)
 
 
-def json_output_is_what_the_api_says():
+def test_json_output_is_what_the_api_says():
     s = Session(TOCSINCTL, int(time.time()))
     for line, path in (("-o json alert query", "/api/v2/alerts"), ("-o json silence query", "/api/v2/silences"),
                        ("-o json config show", "/api/v2/status")):
@@ -314,7 +315,7 @@ class SlowApi:
         return 200
 
 
-def an_import_sends_as_many_silences_at_a_time_as_it_has_workers():
+def test_an_import_sends_as_many_silences_at_a_time_as_it_has_workers():
     folder, api = scratch(), SlowApi(8)
     silences = [{"id": "", "comment": f"c{i}", "createdBy": "x", "matchers": [{"name": "a", "value": str(i), "isRegex": False}],
                  "startsAt": "2040-01-01T00:00:00Z", "endsAt": "2040-02-01T00:00:00Z"} for i in range(20)]
@@ -326,7 +327,7 @@ def an_import_sends_as_many_silences_at_a_time_as_it_has_workers():
     assert sorted(b["comment"] for b in api.bodies) == sorted(s["comment"] for s in silences)
 
 
-def an_import_says_which_silences_were_not_taken_and_takes_the_rest():
+def test_an_import_says_which_silences_were_not_taken_and_takes_the_rest():
     s, folder = Server(CONFIG), scratch()
     good = {"comment": "c", "createdBy": "x", "matchers": [{"name": "a", "value": "1", "isRegex": False, "isEqual": True}],
             "startsAt": "2040-01-01T00:00:00Z", "endsAt": "2040-02-01T00:00:00Z"}
@@ -340,7 +341,7 @@ def an_import_says_which_silences_were_not_taken_and_takes_the_rest():
     assert len(held) == 31 and set(out.split()) == held and UNKNOWN not in held, (out, held)
 
 
-def a_preview_shows_what_a_silence_would_mute_and_adds_nothing():
+def test_a_preview_shows_what_a_silence_would_mute_and_adds_nothing():
     s = Session(TOCSINCTL, int(time.time()))
     before = get_json(s.server.port, "/api/v2/silences")
     code, out, _ = ctl(s, "silence", "add", "--preview", "Disk", "severity=~crit.*", "-o", "extended")
@@ -351,7 +352,7 @@ def a_preview_shows_what_a_silence_would_mute_and_adds_nothing():
     assert get_json(s.server.port, "/api/v2/silences") == before
 
 
-def a_watch_tells_of_new_changed_and_gone_alerts():
+def test_a_watch_tells_of_new_changed_and_gone_alerts():
     s = Session(TOCSINCTL, int(time.time()))
     log = os.path.join(s.folder, "watched")
     with open(log, "wb") as out:
@@ -385,7 +386,7 @@ def a_watch_tells_of_new_changed_and_gone_alerts():
     assert code == 1 and err, "a watch that cannot begin ends"
 
 
-def a_watch_fits_the_terminal():
+def test_a_watch_fits_the_terminal():
     """A table that is longer than the terminal keeps its head and its end."""
     s = Session(TOCSINCTL, int(time.time()))
     post(s.server.port, "/api/v2/alerts", [{"labels": {"alertname": "N%02d" % i}, "startsAt": rfc3339(s.base - 300 + i)} for i in range(40)])
@@ -400,7 +401,7 @@ def a_watch_fits_the_terminal():
     assert len(drawn) == 12 and drawn[2].startswith("Alertname ") and drawn[3] == "... 37 more" and drawn[10].startswith("N39 "), drawn
 
 
-def a_cluster_watch_shows_the_members():
+def test_a_cluster_watch_shows_the_members():
     s = Session(TOCSINCTL, int(time.time()))
     code, out, _ = ctl(s, "cluster", "watch", "--count=1", "-o", "json")
     status = get_json(s.server.port, "/api/v2/status")["cluster"]
@@ -409,7 +410,7 @@ def a_cluster_watch_shows_the_members():
     assert len(out.splitlines()) == 1 + len(status["peers"])
 
 
-def a_diff_names_the_alerts_that_would_go_elsewhere():
+def test_a_diff_names_the_alerts_that_would_go_elsewhere():
     s = Session(TOCSINCTL, int(time.time()))
     new = os.path.join(s.folder, "new.yml")
 
@@ -435,7 +436,7 @@ def a_diff_names_the_alerts_that_would_go_elsewhere():
     assert ctl(s, "config", "diff")[0] == 1, "the file is required"
 
 
-def relative_times_are_for_people():
+def test_relative_times_are_for_people():
     s = Session(TOCSINCTL, int(time.time()))
     _, out, _ = ctl(s, "--date.format=relative", "alert", "query", "Disk", "host=db1")
     assert re.search(r"\s1h30m ago\s", out), out
@@ -443,7 +444,7 @@ def relative_times_are_for_people():
     assert re.search(r"\sin (59m|1h)", out), out
 
 
-def times_keep_the_zone_that_they_were_written_in():
+def test_times_keep_the_zone_that_they_were_written_in():
     sink = Sink()
     code, _, err = run([TOCSINCTL, "--alertmanager.url=" + sink.url, "alert", "add", "Far", "--start=2024-01-02T00:00:00+02:00",
                         "--end=2040-01-01T00:00:00-03:30"])
@@ -456,7 +457,7 @@ def times_keep_the_zone_that_they_were_written_in():
         assert "2024-01-02 00:00:00 +0200  " in out, out
 
 
-def many_alerts_are_sorted_at_once():
+def test_many_alerts_are_sorted_at_once():
     """By start, and those of one start as the API gave them."""
     server = Server(CONFIG)
     now = time.time()
@@ -469,7 +470,7 @@ def many_alerts_are_sorted_at_once():
     assert len(names) == 20000 and names == sorted(order, key=lambda name: -(int(name[1:]) % 7))
 
 
-def defaults_come_from_amtools_files_and_the_command_line_wins():
+def test_defaults_come_from_amtools_files_and_the_command_line_wins():
     s = Session(TOCSINCTL, int(time.time()))
     home = scratch()
     os.makedirs(os.path.join(home, ".config", "amtool"))
@@ -490,7 +491,7 @@ def defaults_come_from_amtools_files_and_the_command_line_wins():
     assert code == 1 and "required flag --alertmanager.url not provided" in err, err
 
 
-def called_amtool_it_is_amtool():
+def test_called_amtool_it_is_amtool():
     folder = scratch()
     link = os.path.join(folder, "amtool")
     os.symlink(os.path.abspath(TOCSINCTL), link)
@@ -502,7 +503,7 @@ def called_amtool_it_is_amtool():
     assert code == 0 and out.startswith("usage: amtool "), out
 
 
-def help_is_given_for_every_command_in_every_way():
+def test_help_is_given_for_every_command_in_every_way():
     def commands(path):
         code, text, err = run([TOCSINCTL, *path, "--help"])
         assert code == 0, err
@@ -520,7 +521,7 @@ def help_is_given_for_every_command_in_every_way():
     assert run([TOCSINCTL, "help", "alert"])[1] != run([TOCSINCTL, "help"])[1]
 
 
-def shells_complete_commands_flags_and_choices():
+def test_shells_complete_commands_flags_and_choices():
     def offered(*argv):
         return run([TOCSINCTL, "--completion-bash", *argv])[1].split()
     assert {"help", "alert", "silence", "config"} <= set(offered(""))
@@ -548,9 +549,8 @@ echo completed
 """
 
 
-def zsh_completes_sourced_and_from_a_folder():
-    if not shutil.which("zsh"):
-        raise Skip("no zsh")
+def test_zsh_completes_sourced_and_from_a_folder():
+    require_program("zsh")
     folder = scratch()
     _, script, _ = run([TOCSINCTL, "--completion-script-zsh"])
     with open(os.path.join(folder, "_tocsinctl"), "w", encoding="utf-8") as f:
@@ -561,7 +561,7 @@ def zsh_completes_sourced_and_from_a_folder():
         assert code == 0 and out.strip() == "completed", out + err
 
 
-def features_choose_the_parser_of_matchers():
+def test_features_choose_the_parser_of_matchers():
     folder = folder_with_files()
     with open(os.path.join(folder, "quoted.yml"), "w", encoding="utf-8") as f:
         f.write("route: {receiver: a, routes: [{receiver: a, matchers: ['\"a b\"=c']}]}\nreceivers: [{name: a}]\n")
@@ -575,7 +575,7 @@ def features_choose_the_parser_of_matchers():
         assert code == 1 and why in err, err
 
 
-def only_another_release_is_warned_of_once():
+def test_only_another_release_is_warned_of_once():
     s = Session(TOCSINCTL, int(time.time()))
     assert ctl(s, "alert")[::2] == (0, "")
     if shutil.which("prometheus-alertmanager"):
@@ -585,12 +585,12 @@ def only_another_release_is_warned_of_once():
             assert code == 0 and err.count("Warning: ") == warnings and (not warnings or "(0.34.0)" in err and "(0.25.0)" in err), err
 
 
-def a_password_goes_by_file_or_by_url_but_not_by_both():
+def test_a_password_goes_by_file_or_by_url_but_not_by_both():
     folder = scratch()
     made = subprocess.run(["python3", "-c", "import crypt; print(crypt.crypt('secret', '$2b$04$' + 'abcdefghijklmnopqrstuu'))"],
                           capture_output=True, text=True, check=False)
     if made.returncode != 0 or not made.stdout.startswith("$2b$"):
-        raise Skip("no bcrypt in crypt()")
+        pytest.skip("no bcrypt in crypt()")
     with open(os.path.join(folder, "web.yml"), "w", encoding="utf-8") as f:
         f.write(f"basic_auth_users:\n  ann: {made.stdout.strip()}\n")
     with open(os.path.join(folder, "http.yml"), "w", encoding="utf-8") as f:
@@ -606,7 +606,7 @@ def a_password_goes_by_file_or_by_url_but_not_by_both():
     assert code == 1 and "mutually exclusive" in err, err
 
 
-def the_author_is_the_account_and_a_pasted_url_leads_to_the_api():
+def test_the_author_is_the_account_and_a_pasted_url_leads_to_the_api():
     server = Server(CONFIG)
     program = [TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{server.port}/?from=mail#/alerts", "silence"]
     for more in (["A"], ["B", "--author="]):
@@ -618,7 +618,7 @@ def the_author_is_the_account_and_a_pasted_url_leads_to_the_api():
     assert run(program + ["expire", UNKNOWN])[2].endswith("deleteSilenceNotFound\n\n")
 
 
-def an_alert_names_the_receivers_of_its_muted_groups_too():
+def test_an_alert_names_the_receivers_of_its_muted_groups_too():
     server = Server("""
 route: {receiver: day, group_wait: 0s, routes: [{receiver: day, continue: true}, {receiver: night, mute_time_intervals: [ever]}]}
 receivers: [{name: day}, {name: night}]
@@ -630,7 +630,7 @@ time_intervals: [{name: ever, time_intervals: [{years: ['2000:2999']}]}]
     assert get_json(server.port, path)[0]["alerts"][0]["receivers"] == [{"name": "day"}, {"name": "night"}]
 
 
-def the_proxy_of_the_environment_counts_unless_a_file_configures_the_client():
+def test_the_proxy_of_the_environment_counts_unless_a_file_configures_the_client():
     proxy, folder = Gate(answer=lambda _: (200, {}, b"[]")), scratch()
     env = {"HTTP_PROXY": proxy.url(), "NO_PROXY": "", "http_proxy": "", "no_proxy": ""}
     program = [TOCSINCTL, "--alertmanager.url=http://0.0.0.0:1//a/../b/", "silence"]
@@ -640,12 +640,12 @@ def the_proxy_of_the_environment_counts_unless_a_file_configures_the_client():
         assert code == 1 and said in err, err
 
 
-def what_is_not_the_api_is_an_error():
+def test_what_is_not_the_api_is_an_error():
     assert answered("<html>Sign in</html>", "-o", "json", "alert")[:2] == (1, "")
     assert "[GET /alerts] getAlerts (status 404): no page" in answered("no page", "alert", status=404)[2]
 
 
-def tables_are_amtools_in_any_zone_and_with_any_bytes():
+def test_tables_are_amtools_in_any_zone_and_with_any_bytes():
     alert = {"labels": {"a": "x\0y\fz"}, "startsAt": "2024-07-01T12:00:00.000+02:00", "endsAt": "2040-01-01T12:00:00.000+02:00"}
     _, out, _ = answered([alert], "alert", "-o", "extended", env={"TZ": "Europe/Prague"})
     assert out.split("\n")[1:3] == ['a="x\0y', 'z"    2024-07-01 12:00:00 +0200  2040-01-01 12:00:00 +0200      '], out
@@ -654,7 +654,7 @@ def tables_are_amtools_in_any_zone_and_with_any_bytes():
     assert out.splitlines()[3:] == ["Address       Name"] + [f"{a:14}n  " for a in order], out
 
 
-def the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool():
+def test_the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool():
     s = Session(TOCSINCTL, int(time.time()))
     os.makedirs(s.folder + "/.config/amtool")
     path = write(s.folder + "/.config/amtool/config.yml", "require-comment: False\nconfig.file: bad.yml\nhttp.config.file: data.json\n")
@@ -667,7 +667,7 @@ def the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool():
         assert "could not load config file" in ctl(s, "alert")[2], text
 
 
-def an_update_counts_though_the_next_replica_has_not_heard_of_it():
+def test_an_update_counts_though_the_next_replica_has_not_heard_of_it():
     old = {"id": UNKNOWN, "status": {"state": "pending"}, "updatedAt": "2024-01-01T00:00:00.000Z", "comment": "old", "createdBy": "x",
            "endsAt": "2040-02-01T00:00:00.000Z", "matchers": [matcher("a", "1")], "startsAt": "2040-01-01T00:00:00.000Z"}
     for given in (UNKNOWN, "another"):
@@ -677,27 +677,6 @@ def an_update_counts_though_the_next_replica_has_not_heard_of_it():
         assert code == 0 and json.loads(out) == [dict(old, id=given, comment="new")], (out, err)
 
 
-def a_change_is_one_line_whatever_its_labels_hold():
+def test_a_change_is_one_line_whatever_its_labels_hold():
     _, out, _ = answered([{"labels": {"a": "x\ny"}, "fingerprint": "1"}], "alert", "watch", "--count=1")
     assert out.endswith('a="x y"\n') and out.count("\n") == 1, out
-
-
-if __name__ == "__main__":
-    main([commands_against_a_server_are_amtools, commands_without_a_server_are_amtools, json_output_is_what_the_api_says,
-          an_import_sends_as_many_silences_at_a_time_as_it_has_workers,
-          an_import_says_which_silences_were_not_taken_and_takes_the_rest,
-          a_preview_shows_what_a_silence_would_mute_and_adds_nothing, a_watch_tells_of_new_changed_and_gone_alerts,
-          a_watch_fits_the_terminal, a_cluster_watch_shows_the_members, times_keep_the_zone_that_they_were_written_in, many_alerts_are_sorted_at_once,
-          a_diff_names_the_alerts_that_would_go_elsewhere, relative_times_are_for_people,
-          defaults_come_from_amtools_files_and_the_command_line_wins, called_amtool_it_is_amtool,
-          help_is_given_for_every_command_in_every_way, shells_complete_commands_flags_and_choices, zsh_completes_sourced_and_from_a_folder,
-          features_choose_the_parser_of_matchers, only_another_release_is_warned_of_once,
-          a_password_goes_by_file_or_by_url_but_not_by_both,
-          the_author_is_the_account_and_a_pasted_url_leads_to_the_api,
-          an_alert_names_the_receivers_of_its_muted_groups_too,
-          the_proxy_of_the_environment_counts_unless_a_file_configures_the_client,
-          what_is_not_the_api_is_an_error,
-          tables_are_amtools_in_any_zone_and_with_any_bytes,
-          the_file_of_defaults_is_read_as_amtool_reads_it_and_not_by_promtool,
-          an_update_counts_though_the_next_replica_has_not_heard_of_it,
-          a_change_is_one_line_whatever_its_labels_hold])

@@ -18,7 +18,7 @@ def state_of(port, name):
     return states[0]
 
 
-def a_silence_shows_in_the_next_answer_and_so_does_its_end():
+def test_a_silence_shows_in_the_next_answer_and_so_does_its_end():
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"zone": "x"}))
     assert state_of(server.port, "A") == ("active", [], [])
@@ -29,7 +29,7 @@ def a_silence_shows_in_the_next_answer_and_so_does_its_end():
         assert state_of(server.port, "A") == ("active", [], []), i
 
 
-def a_silence_that_starts_or_ends_by_the_clock_shows_at_its_time():
+def test_a_silence_that_starts_or_ends_by_the_clock_shows_at_its_time():
     server = Server(CONFIG)
     post_alerts(server.port, alert("A", {"zone": "x"}))
     begins, ends = time.time() + 1.5, time.time() + 3
@@ -44,7 +44,7 @@ def a_silence_that_starts_or_ends_by_the_clock_shows_at_its_time():
             assert state == "suppressed", (asked - begins, silence_id)
 
 
-def inhibition_shows_in_the_next_answer_and_so_does_its_end():
+def test_inhibition_shows_in_the_next_answer_and_so_does_its_end():
     server = Server(CONFIG)
     post_alerts(server.port, alert("Target", {"kind": "target", "zone": "x"}))
     for i in range(20):
@@ -58,7 +58,7 @@ def inhibition_shows_in_the_next_answer_and_so_does_its_end():
     assert state_of(server.port, "Target")[0] == "active" and state_of(server.port, "Late")[0] == "suppressed"
 
 
-def a_reload_that_drops_the_rule_or_brings_it_shows_when_it_is_answered():
+def test_a_reload_that_drops_the_rule_or_brings_it_shows_when_it_is_answered():
     server = Server(CONFIG)
     post_alerts(server.port, alert("Source", {"kind": "source", "zone": "x"}), alert("Target", {"kind": "target", "zone": "x"}))
     for text, expected in ((CONFIG.partition("inhibit_rules")[0], "active"), (CONFIG, "suppressed")):
@@ -66,9 +66,3 @@ def a_reload_that_drops_the_rule_or_brings_it_shows_when_it_is_answered():
             f.write(text)
         assert call(server.port, "POST", "/-/reload")[0] == 200
         assert state_of(server.port, "Target")[0] == expected
-
-
-if __name__ == "__main__":
-    main([a_silence_shows_in_the_next_answer_and_so_does_its_end, a_silence_that_starts_or_ends_by_the_clock_shows_at_its_time,
-          inhibition_shows_in_the_next_answer_and_so_does_its_end,
-          a_reload_that_drops_the_rule_or_brings_it_shows_when_it_is_answered])

@@ -1,5 +1,3 @@
-#!/usr/bin/env python3
-# build: release
 """What deploy/ holds works: manifests render and fit together, the arguments in them start tocsin, the unit and the package are
 sound, the image is small and complete, the mixin's alerts ask for metrics that exist. What a machine cannot do is skipped by name."""
 import base64
@@ -12,7 +10,11 @@ import shutil
 import socket
 import subprocess
 
-from harness import OPT, ROOT, TOCSIN, TOCSINCTL, Process, Server, Skip, call, free_port, main, run, scratch, wait_for
+import pytest
+
+from harness import BIN, ROOT, TOCSIN, TOCSINCTL, Process, Server, call, free_port, require_program, run, scratch, skip_missing, wait_for
+
+pytestmark = pytest.mark.release
 
 DEPLOY = os.path.join(ROOT, "deploy")
 KUBERNETES = os.path.join(DEPLOY, "kubernetes")
@@ -120,7 +122,7 @@ def for_each_variant(check):
     for variant in VARIANTS:
         documents = rendered(variant)
         if documents is None:
-            raise Skip("no kubectl (Debian: kubernetes-client)")
+            skip_missing("kubectl")
         try:
             check(variant, documents)
         except (AssertionError, KeyError, TypeError) as e:
@@ -133,7 +135,7 @@ def container_of(documents):
     return containers[0]
 
 
-def manifests_have_the_right_groups_and_fields():
+def test_manifests_have_the_right_groups_and_fields():
     def check(variant, documents):
         assert sorted(d["kind"] for d in documents) == sorted(list(KINDS) + ["Service"])
         for d in documents:
@@ -157,7 +159,7 @@ def manifests_have_the_right_groups_and_fields():
     for_each_variant(check)
 
 
-def selectors_select_the_pods():
+def test_selectors_select_the_pods():
     def check(_, documents):
         stateful = only(documents, "StatefulSet")["spec"]
         labels = stateful["template"]["metadata"]["labels"]
@@ -177,7 +179,7 @@ def selectors_select_the_pods():
     for_each_variant(check)
 
 
-def ports_probes_and_volumes_fit_together():
+def test_ports_probes_and_volumes_fit_together():
     def check(variant, documents):
         one = container_of(documents)
         ports = {p["name"]: (p["containerPort"], p.get("protocol", "TCP")) for p in one["ports"]}
@@ -239,7 +241,7 @@ def start_with(arguments, config, answers, keys=""):
     assert process.stop() == 0, process.output()[-2000:]
 
 
-def the_arguments_of_the_manifests_start_tocsin():
+def test_the_arguments_of_the_manifests_start_tocsin():
     def check(_, documents):
         one = container_of(documents)
         named = {p["name"]: p["containerPort"] for p in one["ports"]}
@@ -253,10 +255,9 @@ def unit_text():
         return f.read()
 
 
-def the_unit_is_sound():
+def test_the_unit_is_sound():
     text = unit_text()
-    if not shutil.which("systemd-analyze"):
-        raise Skip("no systemd-analyze")
+    require_program("systemd-analyze")
     path = os.path.join(scratch(), "tocsin.service")
     with open(path, "w", encoding="utf-8") as f:
         f.write(text.replace("/usr/bin/tocsin ", os.path.abspath(TOCSIN) + " "))
@@ -266,7 +267,7 @@ def the_unit_is_sound():
     assert code == 0, out[-300:] + err
 
 
-def the_command_of_the_unit_starts_and_tells_the_manager():
+def test_the_command_of_the_unit_starts_and_tells_the_manager():
     assert re.search(r"^ExecStart=/usr/bin/tocsin \$ARGS$", unit_text(), re.M)
     places = dict(re.findall(r"(TOCSIN_\w+)=(\S+)", unit_text()))
     folder = scratch()
@@ -284,12 +285,11 @@ def the_command_of_the_unit_starts_and_tells_the_manager():
     assert {"alerts", "old"} <= set(os.listdir(folder))
 
 
-def the_package_holds_what_it_should():
+def test_the_package_holds_what_it_should():
     for tool in ("cpack", "dpkg-deb", "dpkg-shlibdeps"):
-        if not shutil.which(tool):
-            raise Skip(f"no {tool}")
+        require_program(tool)
     folder = scratch()
-    code, out, err = run(["cpack", "--config", os.path.join(OPT.bin, "CPackConfig.cmake"), "-G", "DEB", "-B", folder], timeout=300)
+    code, out, err = run(["cpack", "--config", os.path.join(BIN, "CPackConfig.cmake"), "-G", "DEB", "-B", folder], timeout=300)
     assert code == 0, out[-2000:] + err[-2000:]
     packages = [f for f in os.listdir(folder) if f.endswith(".deb")]
     assert len(packages) == 1 and re.fullmatch(r"tocsin_[\d.]+_\w+\.deb", packages[0]), packages
@@ -334,15 +334,15 @@ def stage(target):
 def image_tree():
     out = os.path.join(scratch(), "image")
     tools = ["busybox"] if shutil.which("busybox") else []
-    code, said, err = run([os.path.join(DEPLOY, "collect-libraries"), os.path.abspath(OPT.bin), out, *tools], timeout=120)
+    code, said, err = run([os.path.join(DEPLOY, "collect-libraries"), BIN, out, *tools], timeout=120)
     assert code == 0 and "image: " in said, said + err
     return out
 
 
-def the_image_is_complete():
+def test_the_image_is_complete():
     """The tree that the Dockerfile copies into an empty image runs on its own: nothing outside of it is loaded."""
     if os.geteuid() != 0 or sanitized():
-        raise Skip("chroot needs root, sanitizers need /proc")
+        pytest.skip("chroot needs root, sanitizers need /proc")
     out = image_tree()
     shutil.copy(os.path.join(KUBERNETES, "base", "tocsin.yml"), os.path.join(out, "etc", "tocsin", "tocsin.yml"))
     with open(os.path.join(DEPLOY, "Dockerfile"), encoding="utf-8") as f:
@@ -355,11 +355,11 @@ def the_image_is_complete():
         assert done.returncode == 0, f"{argv}: {done.stdout}{done.stderr}"
 
 
-def the_image_is_small():
+def test_the_image_is_small():
     """Of what Debian's libcurl brings with it (LDAP, Kerberos, SSH and their OpenSSL) and of the C++ runtime, the Dockerfile's build has
     nothing, so they do not count here; what it links statically instead is smaller than what it leaves out besides."""
     if sanitized():
-        raise Skip("a build with sanitizers")
+        pytest.skip("a build with sanitizers")
     foreign = ("libcrypto", "libssh2", "libldap", "liblber", "libsasl2", "libkrb5", "libk5crypto", "libgssapi", "libcom_err",
                "libkeyutils", "librtmp", "libbrotli", "libpsl", "libstdc++", "libgcc_s")
     sizes = {}
@@ -374,7 +374,7 @@ def the_image_is_small():
     print(f"     {sum(sizes.values()) / 1e6:.1f} MB")
 
 
-def the_mixin_is_valid_and_asks_for_metrics_that_exist():
+def test_the_mixin_is_valid_and_asks_for_metrics_that_exist():
     paths = [os.path.join(DEPLOY, "mixin", f) for f in ("alerts.yml", "rules.yml")]
     texts = []
     for path in paths:
@@ -399,10 +399,3 @@ def the_mixin_is_valid_and_asks_for_metrics_that_exist():
              if not re.search(rf"record: \S*{m}", t)}
     assert len(asked) >= 8
     assert asked <= known, f"nobody exposes {sorted(asked - known)}"
-
-
-if __name__ == "__main__":
-    main([manifests_have_the_right_groups_and_fields, selectors_select_the_pods, ports_probes_and_volumes_fit_together,
-          the_arguments_of_the_manifests_start_tocsin, the_unit_is_sound, the_command_of_the_unit_starts_and_tells_the_manager,
-          the_package_holds_what_it_should, the_image_is_complete, the_image_is_small,
-          the_mixin_is_valid_and_asks_for_metrics_that_exist])

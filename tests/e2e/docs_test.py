@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Every command of README.md and docs/*.md is run. A page's blocks marked `sh` are one bash script in their order, run with
 errors fatal in a network of its own, so that the ports that the page names are free, in a folder that looks like the repository after
 `./dev build`. Nothing but what the page itself says leads to the programs.
@@ -10,12 +9,15 @@ import re
 import shutil
 import subprocess
 
-from harness import OPT, ROOT, TOCSIN, TOCSINCTL, Server, Skip, call, free_port, main, run, scratch
+import pytest
+
+from harness import BIN, ROOT, TOCSIN, TOCSINCTL, Server, call, free_port, run, scratch, skip_missing
 
 NOT_RUN = {
     "./dev build": "the build that this test is part of",
     "./dev run": "installs and builds; what it shows then is run by the_demo_says_each_thing_once",
     "./dev test": "runs this test",
+    "./dev test --all": "runs this test",
     "./dev bench all --alertmanager=PATH --prometheus=PATH --thanos=PATH": "takes an hour",
     "./dev release": "builds everything twice more; release_test packs the build at hand",
     "tar -xzf build/dist/tocsin-0.1.0-linux-amd64.tar.gz": "release_test unpacks one and starts it through such a link",
@@ -58,7 +60,7 @@ def prepare():
     """A folder that looks like the repository after a build."""
     folder = scratch()
     os.makedirs(os.path.join(folder, "build"))
-    os.symlink(os.path.abspath(OPT.bin), os.path.join(folder, "build", "release"))
+    os.symlink(BIN, os.path.join(folder, "build", "release"))
     for name in ("config", "deploy"):
         shutil.copytree(os.path.join(ROOT, name), os.path.join(folder, name))
     os.makedirs(os.path.join(folder, "home"))
@@ -66,11 +68,16 @@ def prepare():
 
 
 def run_page(path, then=""):
+    if subprocess.run(ISOLATED + ["ip", "link", "set", "lo", "up"], capture_output=True).returncode != 0:
+        pytest.skip("network namespaces need root")
+    for program in ("prometheus-alertmanager", "prometheus-node-exporter", "kubectl"):
+        if program in "".join(blocks(path, "sh")) and not shutil.which(program):
+            skip_missing(program)
     script = "set -euo pipefail\nset -m\n" + "\n".join(blocks(path, "sh")) + then + "\nexec 2>&-\nkill $(jobs -p) || true\n"
     folder = prepare()
     with open(os.path.join(folder, "page.sh"), "w", encoding="utf-8") as f:
         f.write(script)
-    env = {"HOME": os.path.join(folder, "home"), "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
+    env = {"HOME": os.path.join(folder, "home"), "PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
     with open(os.path.join(folder, "output"), "w+b") as out:
         try:
             code = subprocess.run(ISOLATED + ["bash", "-c", "ip link set lo up && exec bash -x page.sh"], cwd=folder, env=env,
@@ -83,23 +90,16 @@ def run_page(path, then=""):
         raise AssertionError(f"{os.path.relpath(path, ROOT)}: {code}\n{text[-3000:]}")
 
 
-def page_test(path):
-    def test():
-        if subprocess.run(ISOLATED + ["ip", "link", "set", "lo", "up"], capture_output=True).returncode != 0:
-            raise Skip("no network namespaces here (needs root)")
-        for program in ("prometheus-alertmanager", "kubectl"):
-            if program in "".join(blocks(path, "sh")) and not shutil.which(program, path="/usr/local/bin:/usr/bin"):
-                raise Skip(f"no {program}")
-        run_page(path)
-    test.__name__ = "commands_of_" + re.sub(r"\W", "_", os.path.relpath(path, ROOT)[:-3])
-    return test
+@pytest.mark.parametrize("page", [os.path.relpath(path, ROOT) for path in pages()[1:] if blocks(path, "sh")])
+def test_commands_of_page_succeed(page):
+    run_page(os.path.join(ROOT, page))
 
 
-def the_first_minute_ends_with_a_notification_on_the_screen():
+def test_the_first_minute_ends_with_a_notification_on_the_screen():
     run_page(os.path.join(ROOT, "README.md"), "\nuntil grep -q 'NOTIFICATION  firing  alertname=\"DiskFull\"' output; do sleep 0.1; done")
 
 
-def what_is_not_run_is_listed_with_a_reason():
+def test_what_is_not_run_is_listed_with_a_reason():
     for path in pages():
         for body in blocks(path, "console"):
             lines = body.splitlines()
@@ -111,14 +111,14 @@ def what_is_not_run_is_listed_with_a_reason():
             assert kind in ("sh", "console", "yaml", "json", "text", "c", "promql"), f"{path}: a block marked {kind!r}"
 
 
-def the_configuration_page_is_what_the_tables_say():
-    code, page, errors = run([os.path.join(OPT.bin, "gen_docs")])
+def test_the_configuration_page_is_what_the_tables_say():
+    code, page, errors = run([os.path.join(BIN, "gen_docs")])
     assert code == 0, errors
     assert page == text_of(os.path.join(ROOT, "docs", "configuration.md")), \
         "docs/configuration.md differs: gen_docs > docs/configuration.md"
 
 
-def whatever_has_no_effect_is_on_the_page_of_differences():
+def test_whatever_has_no_effect_is_on_the_page_of_differences():
     page = text_of(os.path.join(ROOT, "docs", "compatibility.md"))
     inactive = page[page.index("## Accepted, not active"):page.index("## Differs on purpose")]
     patterns = [re.escape(name).replace(r"\*", ".*") for name in re.findall(r"`(?:--)?([\w.*-]+)`", inactive)]
@@ -133,7 +133,7 @@ def whatever_has_no_effect_is_on_the_page_of_differences():
     assert not unlisted, f"neither active nor listed: {unlisted}"
 
 
-def what_has_no_effect_is_warned_of_with_its_line():
+def test_what_has_no_effect_is_warned_of_with_its_line():
     folder = scratch()
     sections = {"tracing": "{endpoint: localhost:1}", "scrape_configs": "[]", "rule_files": "[]", "alerting": "{}",
                 "remote_write": "[]", "remote_read": "[]", "otlp": "{}", "runtime": "{}"}
@@ -162,7 +162,7 @@ def root_pages():
     return [os.path.join(ROOT, f"{name}.md") for name in ("ARCHITECTURE", "CONTRIBUTING", "CHANGELOG")]
 
 
-def the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_not():
+def test_the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_not():
     def named(text):
         """`/a/b`, `/c` in one cell: a later one continues where the first one's last part was."""
         for cell in text:
@@ -189,7 +189,7 @@ def the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_not():
     assert absent and not any(status(p) for p in absent), [p for p in absent if status(p)]
 
 
-def the_metrics_to_watch_are_exposed():
+def test_the_metrics_to_watch_are_exposed():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\nremote_write: [{url: 'http://127.0.0.1:1'}]\n"
                     "global: {external_labels: {server: a}}\n",
                     cluster=f"127.0.0.1:{free_port()}", extra=["--cluster.settle-timeout=0s", f"--storage.tsdb.path={scratch()}/d",
@@ -199,7 +199,7 @@ def the_metrics_to_watch_are_exposed():
     assert len(named) > 10 and named <= exposed, named - exposed
 
 
-def the_map_is_the_tree():
+def test_the_map_is_the_tree():
     page = text_of(os.path.join(ROOT, "ARCHITECTURE.md"))
     floors = {}
     for line in text_of(os.path.join(ROOT, "tools", "floors.txt")).splitlines():
@@ -217,21 +217,21 @@ def the_map_is_the_tree():
     assert len(threads) >= 6 and not missing, missing
 
 
-def paths_that_pages_name_are_there():
+def test_paths_that_pages_name_are_there():
     for path in pages() + root_pages():
         for name in re.findall(r"`((?:src|tests|tools|docs|deploy|config|bench)/[\w./*<>\[\]-]+)`", text_of(path)):
             pattern = re.sub(r"<\w+>|\[ch\]", "*", name)
             assert glob.glob(os.path.join(ROOT, pattern)) or name == "src/x/x.h", f"{path}: {name}"
 
 
-def links_between_pages_lead_somewhere():
+def test_links_between_pages_lead_somewhere():
     for path in pages() + root_pages():
         for target in re.findall(r"\]\(([^)#\s]+)", text_of(path)):
             if not re.match(r"\w+:", target):
                 assert os.path.exists(os.path.join(os.path.dirname(path), target)), f"{path}: {target}"
 
 
-def every_flag_that_a_page_names_exists():
+def test_every_flag_that_a_page_names_exists():
     known = set()
     roles = re.findall(r"^ +tocsin ([a-z]+) ", run([TOCSIN, "--help"])[1], re.M)
     assert "compact" in roles
@@ -250,12 +250,12 @@ def every_flag_that_a_page_names_exists():
                 assert name in known, f"{path}: --{name}"
 
 
-def the_demo_says_each_thing_once():
-    code, out, err = run(["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", os.path.abspath(OPT.bin)], timeout=120)
+def test_the_demo_says_each_thing_once():
+    code, out, err = run(["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", BIN], timeout=120)
     assert code == 0 and "none lost, none doubled" in out, out + err
 
 
-def both_programs_have_a_page_of_the_manual():
+def test_both_programs_have_a_page_of_the_manual():
     for program in (TOCSIN, TOCSINCTL):
         name = os.path.basename(program)
         code, page, errors = run([program, "--help-man"], env={"HOME": "/nonexistent"})
@@ -266,12 +266,3 @@ def both_programs_have_a_page_of_the_manual():
             code, shown, errors = run(["groff", "-man", "-Tutf8", "-ww", "-rLL=200n", "-"], stdin=page)
             assert code == 0 and errors == "", errors
             assert "OPTIONS" in re.sub(".\b", "", shown) # bold is struck twice
-
-
-if __name__ == "__main__":
-    tests = [what_is_not_run_is_listed_with_a_reason, the_configuration_page_is_what_the_tables_say,
-             whatever_has_no_effect_is_on_the_page_of_differences, what_has_no_effect_is_warned_of_with_its_line,
-             the_paths_of_the_api_page_are_there_and_those_said_to_be_missing_are_not, the_metrics_to_watch_are_exposed,
-             the_map_is_the_tree, paths_that_pages_name_are_there, links_between_pages_lead_somewhere, every_flag_that_a_page_names_exists,
-             both_programs_have_a_page_of_the_manual, the_first_minute_ends_with_a_notification_on_the_screen, the_demo_says_each_thing_once]
-    main(tests + [page_test(path) for path in pages()[1:] if blocks(path, "sh")])

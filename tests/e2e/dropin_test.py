@@ -1,12 +1,14 @@
-#!/usr/bin/env python3
-# build: release
 """The image in place of prom/alertmanager and prom/prometheus, started as others start those: prometheus-operator 0.93 (and so
 kube-prometheus-stack), the charts alertmanager 1.42 and prometheus 29.27, compose files. Pods are those of statefulset_test."""
 import contextlib
 
+import pytest
+
 from deploy_test import stage
 from harness import *
 from statefulset_test import Kube, Workload
+
+pytestmark = pytest.mark.release
 
 NET = "10.213.19"
 EXEC_PROBE = 'if [ -x "$(command -v wget)" ]; then exec wget -q -O /dev/null http://localhost:%d/-/ready; else exit 1; fi'  # listenLocal
@@ -46,7 +48,7 @@ PROMETHEUS_OF_CHART = Workload(
 @contextlib.contextmanager
 def running(workload):
     if not os.path.exists("/bin/busybox"):
-        raise Skip("no busybox")
+        skip_missing("busybox")
     kube = Kube(workload, NET)
     try:
         yield kube
@@ -95,19 +97,19 @@ def life_of_a_cluster(workload):
         assert pod.process.p.wait(120) == 1 and "read-only file system" in pod.process.output(), pod.process.output()
 
 
-def the_operators_pods():
+def test_the_operators_pods():
     life_of_a_cluster(OPERATOR)
 
 
-def the_charts_pods():
+def test_the_charts_pods():
     life_of_a_cluster(CHART)
 
 
-def the_services_of_a_compose_file():
+def test_the_services_of_a_compose_file():
     life_of_a_cluster(COMPOSE)
 
 
-def prometheus_of_the_operator_and_of_its_chart():
+def test_prometheus_of_the_operator_and_of_its_chart():
     for workload in (PROMETHEUS_OF_OPERATOR, PROMETHEUS_OF_CHART):
         with running(workload) as kube:
             pod = kube.pods[0]
@@ -116,7 +118,7 @@ def prometheus_of_the_operator_and_of_its_chart():
             pod.stop()
 
 
-def each_image_alone():
+def test_each_image_alone():
     for said, port in ((stage("prometheus"), 9090), (stage("alertmanager"), 9093)):
         version = run([TOCSIN, "--version"])[1].split()[2]
         assert f'image.version="{version}"' in said["LABEL"]
@@ -126,7 +128,3 @@ def each_image_alone():
             pod.execute("tocsinctl", "check", "healthy", f"--url=localhost:{port}")
             assert pod.execute("sh", "-c", "id -un | sed s/no/some/") == "somebody\n"
             assert {"libc6", "busybox", "preact"} <= {c["name"] for c in json.loads(pod.execute("cat", "/sbom.cdx.json"))["components"]}
-
-
-if __name__ == "__main__":
-    main([the_operators_pods, the_charts_pods, the_services_of_a_compose_file, prometheus_of_the_operator_and_of_its_chart, each_image_alone])

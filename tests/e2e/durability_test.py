@@ -1,11 +1,14 @@
 """What was acknowledged is there after the process was killed; what was sent is not sent again; a full disk is survived.
-# build: release
 The random kills are seeded; --long makes 200 of them."""
 import random
 import re
 
+import pytest
+
 from harness import *
 from net_lib import Tmpfs
+
+pytestmark = pytest.mark.release
 
 GROUPED = """
 route: {receiver: hook, group_by: ['...'], group_wait: 100ms, group_interval: 1s, repeat_interval: 1h}
@@ -125,9 +128,9 @@ def settle_alerts(ledger, port):
     return len(found)
 
 
-def what_was_acknowledged_survives_kill_9():
+def test_what_was_acknowledged_survives_kill_9():
     rng, ledger, folder = random.Random(20), Ledger(), scratch()
-    for kill in range(200 if OPT.long else 25):
+    for kill in range(200 if LONG_RUN else 25):
         # A short maintenance interval makes some kills hit the folding of the journal.
         server = Server(QUIET, storage=folder, extra=[f"--data.maintenance-interval={rng.choice(['60ms', '1h'])}"])
         settle_silences(ledger, server.port)
@@ -155,7 +158,7 @@ def all_is_written(server):
     post_silence(server.port, silence({"n": "barrier"}, comment="barrier", ends=FAR))
 
 
-def alerts_come_back_as_they_were():
+def test_alerts_come_back_as_they_were():
     for end in (Process.stop, Process.kill):
         server = Server(QUIET)
         started = time.time() - 100
@@ -168,7 +171,7 @@ def alerts_come_back_as_they_were():
         again.kill()
 
 
-def a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers():
+def test_a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers():
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = (GROUPED % sink.url + "- name: none\n").replace("group_interval: 1s", "group_interval: 1h").replace("'...'", "alertname")
@@ -190,7 +193,7 @@ def a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_i
         server.kill()
 
 
-def a_resolution_while_the_process_was_dead_is_still_told():
+def test_a_resolution_while_the_process_was_dead_is_still_told():
     for end in (Process.stop, Process.kill):
         sink = Sink()
         config = "global: {resolve_timeout: 2s}\n" + GROUPED % sink.url
@@ -212,7 +215,7 @@ def a_resolution_while_the_process_was_dead_is_still_told():
         again.kill()
 
 
-def a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
+def test_a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
     sink = Sink()
     server = Server(GROUPED % sink.url)
     batch = [alert(f"A{i}", {"instance": f"i{i}"}) for i in range(1000)]
@@ -244,7 +247,7 @@ def a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed():
 
 # ---- the peers' directories ----
 
-def a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
+def test_a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
     sink = Sink()
     config = GROUPED % sink.url
     config = config.replace("group_by: ['...']", "group_by: [alertname]")
@@ -285,7 +288,7 @@ def a_directory_goes_between_tocsin_and_debians_alertmanager_and_back():
 
 # ---- a full disk ----
 
-def a_full_disk_is_said_and_survived():
+def test_a_full_disk_is_said_and_survived():
     with Tmpfs("2m") as disk:
         sink = Sink()
         server = Server(GROUPED % sink.url, storage=disk.path, extra=["--data.maintenance-interval=200ms"])
@@ -326,11 +329,3 @@ def a_full_disk_is_said_and_survived():
         found = {s["id"] for s in get_json(again.port, "/api/v2/silences")}
         assert found >= set(kept), set(kept) - found
         assert again.stop() == 0, again.output()[-1000:]
-
-
-if __name__ == "__main__":
-    main([what_was_acknowledged_survives_kill_9, alerts_come_back_as_they_were,
-          a_start_with_a_mended_route_pages_at_once_and_one_with_the_same_file_keeps_its_timers,
-          a_resolution_while_the_process_was_dead_is_still_told,
-          a_thousand_firing_alerts_and_a_downtime_tell_only_what_changed,
-          a_directory_goes_between_tocsin_and_debians_alertmanager_and_back, a_full_disk_is_said_and_survived])

@@ -144,7 +144,7 @@ def one_of_each(receivers, posts, deadline=20):
     return {k: p.mails[0] for k, p in posts.items()}
 
 
-def a_message_has_its_parts_and_headers():
+def test_a_message_has_its_parts_and_headers():
     post, html_only, text_only = Post(), Post(), Post()
     both = mail_to(post, to="Ops <ops@example.org>, two@example.org", send_resolved=True, hello="me.example", text="{{ .Status }} plain é\n.dot\n",
                    html="<p>{{ .CommonLabels.alertname }} &amp; {{ .CommonLabels.markup }}</p>",
@@ -176,7 +176,7 @@ def a_message_has_its_parts_and_headers():
     server.stop()
 
 
-def replies_of_a_group_stay_in_its_thread():
+def test_replies_of_a_group_stay_in_its_thread():
     daily, never = Post(), Post()
     group = hashlib.sha256(b'{}/{}:{alertname="Mail"}').hexdigest()[:16]
     server = Server(configuration({"daily": mail_to(daily, send_resolved=True, threading={"enabled": True, "thread_by_date": "daily"}),
@@ -193,7 +193,7 @@ def replies_of_a_group_stay_in_its_thread():
     server.stop()
 
 
-def tls_is_plain_started_or_from_the_first_byte():
+def test_tls_is_plain_started_or_from_the_first_byte():
     ca = Authority("mail")
     context = server_tls(ca.issue("post"))
     trust = {"tls_config": {"ca_file": ca.crt}}
@@ -209,14 +209,14 @@ def tls_is_plain_started_or_from_the_first_byte():
     assert [v.split(" ")[0] for v in sent["started"]["verbs"][:3]] == ["EHLO", "STARTTLS", "EHLO"]
 
 
-def client_certificates_are_shown_to_the_mail_server():
+def test_client_certificates_are_shown_to_the_mail_server():
     ca, clients = Authority("mail"), Authority("clients")
     post = Post(tls=server_tls(ca.issue("post"), client_ca=clients.crt))
     crt, key = clients.issue("tocsin")
     one_of_each({"mutual": mail_to(post, require_tls=True, tls_config={"ca_file": ca.crt, "cert_file": crt, "key_file": key})}, {"mutual": post})
 
 
-def each_mechanism_is_spoken():
+def test_each_mechanism_is_spoken():
     folder = scratch()
     password, secret = write(os.path.join(folder, "password"), PASSWORD + "\n"), write(os.path.join(folder, "secret"), SECRET)
     posts = {"plain": Post("PLAIN"), "login": Post("LOGIN"), "cram": Post("CRAM-MD5"), "order": Post("SCRAM-SHA-1 LOGIN PLAIN"),
@@ -238,7 +238,7 @@ def each_mechanism_is_spoken():
     assert sent["plain"]["identity"] == "ident"
 
 
-def refusals_are_said_and_repeated_as_upstream_does():
+def test_refusals_are_said_and_repeated_as_upstream_does():
     ca = Authority("mail")
     posts = {"no starttls": Post(), "wrong password": Post("PLAIN"), "strange authority": Post(tls=server_tls(ca.issue("post"))),
              "no mail": Post(refuse={"MAIL": "451 not now"}), "no recipient": Post(refuse={"RCPT": "550 who"}),
@@ -275,16 +275,16 @@ def refusals_are_said_and_repeated_as_upstream_does():
     server.stop()
 
 
-def helo_when_ehlo_is_unknown():
+def test_helo_when_ehlo_is_unknown():
     post = Post(refuse={"EHLO": "502 what"})
     sent = one_of_each({"old": mail_to(post)}, {"old": post})["old"]
     assert "HELO localhost" in sent["verbs"] and sent["from"] == "FROM:<am@example.org>", sent
 
 
-def debians_smtp_server_takes_it():
+def test_debians_smtp_server_takes_it():
     program = shutil.which("aiosmtpd", path="/usr/bin:/usr/local/bin")
     if not program:
-        raise Skip("Debian's python3-aiosmtpd is not installed")
+        skip_missing("aiosmtpd")
     ca = Authority("mail")
     crt, key = ca.issue("post")
     receivers, boxes = {}, {}
@@ -311,9 +311,3 @@ def debians_smtp_server_takes_it():
         assert message["X-RcptTo"] == "ops@example.org" and message["Subject"].startswith("[FIRING:1] Mail"), (name, message.items())
         assert message.get_body(("plain",)).get_content().strip() == "firing\n.\nend", (name, message.get_body(("plain",)).get_content())
     server.stop()
-
-
-if __name__ == "__main__":
-    main([a_message_has_its_parts_and_headers, replies_of_a_group_stay_in_its_thread, tls_is_plain_started_or_from_the_first_byte,
-          client_certificates_are_shown_to_the_mail_server, each_mechanism_is_spoken, refusals_are_said_and_repeated_as_upstream_does,
-          helo_when_ehlo_is_unknown, debians_smtp_server_takes_it])

@@ -24,7 +24,7 @@ def kind_of(event):
     return next(iter(event["data"]))
 
 
-def what_happens_is_recorded_everywhere():
+def test_what_happens_is_recorded_everywhere():
     pager, hook = Sink(), Sink(answer=lambda n, path, body: 500 if n == 0 else 200)
     s = Server(CONFIG % {"pager": pager.url, "hook": hook.url}, extra=["--enable-feature=event-recorder"])
     file = os.path.join(os.path.dirname(s.config_path), "events.jsonl")
@@ -44,7 +44,7 @@ def what_happens_is_recorded_everywhere():
     assert '"silenceMutedAlert"' in s.output() and '"alertmanagerShutdownEvent"' in s.output()
 
 
-def metrics_name_a_webhook_without_its_secrets():
+def test_metrics_name_a_webhook_without_its_secrets():
     hook = Sink()
     url = hook.url.replace("//", "//me@here:open@sesame@") + "in?token=sesame"
     s = Server(CONFIG % {"pager": hook.url, "hook": url}, extra=["--enable-feature=event-recorder"])
@@ -84,7 +84,7 @@ class Kafka:
         return got
 
 
-def kafka_is_told():
+def test_kafka_is_told():
     kafka = Kafka("alerts")
     s = Server("""
 route: {receiver: nobody}
@@ -105,6 +105,3 @@ event_recorder: {kafka_outputs: [{brokers: ["%s"], topic: alerts, compression: g
     wait_for("the alert at Kafka", lambda: read("alertCreated"))
     s.stop()
     wait_for("the last event, sent while it stopped", lambda: read("alertmanagerShutdownEvent"))
-
-
-main([what_happens_is_recorded_everywhere, metrics_name_a_webhook_without_its_secrets, kafka_is_told])

@@ -1,9 +1,12 @@
 """Lines of the table of failures in docs/operate.md that no other test holds."""
-# build: release
 import shutil
+
+import pytest
 
 from cluster_lib import *
 from net_lib import Tmpfs
+
+pytestmark = pytest.mark.release
 
 GROUPED = """
 global: {resolve_timeout: 2s}
@@ -18,7 +21,7 @@ def told(sink):
     return sorted((b["status"], b["groupLabels"]["alertname"]) for b in sink.bodies())
 
 
-def a_group_wait_goes_on_after_kill_9():
+def test_a_group_wait_goes_on_after_kill_9():
     sink = Sink()
     server = Server(GROUPED % ("6s", sink.url))
     fired = time.time()
@@ -32,7 +35,7 @@ def a_group_wait_goes_on_after_kill_9():
     again.kill()
 
 
-def a_sender_that_died_lets_its_alerts_resolve():
+def test_a_sender_that_died_lets_its_alerts_resolve():
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     post_alerts(server.port, alert("NamedAnEnd", ends=time.time() + 3), alert("NamedNone"))
@@ -41,7 +44,7 @@ def a_sender_that_died_lets_its_alerts_resolve():
     assert server.stop() == 0
 
 
-def a_name_that_does_not_resolve_delays_nobody_else():
+def test_a_name_that_does_not_resolve_delays_nobody_else():
     sink = Sink()
     server = Server("""
 route:
@@ -60,7 +63,7 @@ receivers:
     server.kill()
 
 
-def a_lost_directory_is_filled_by_the_others():
+def test_a_lost_directory_is_filled_by_the_others():
     c = Cluster("tocsin", "tocsin", "tocsin")
     ids = {post_silence(c.nodes[0].port, silence({"tag": f"s{i}"})) for i in range(20)}
     names = [f"before{i}" for i in range(20)]
@@ -75,7 +78,7 @@ def a_lost_directory_is_filled_by_the_others():
     c.expect_once(names)
 
 
-def who_comes_back_hears_what_ended_long_ago():
+def test_who_comes_back_hears_what_ended_long_ago():
     c = Cluster("tocsin", "tocsin")
     away, other = c.nodes
     began = time.time() - 600
@@ -89,7 +92,7 @@ def who_comes_back_hears_what_ended_long_ago():
     wait_for("it has ended there, too", lambda: not get_json(away.port, "/api/v2/alerts"), 90, 0.1)
 
 
-def with_different_configurations_each_notifies():
+def test_with_different_configurations_each_notifies():
     c = Cluster("tocsin", "tocsin")
     c.nodes[1].kill()
     c.config = c.config.replace("receiver: hook", "receiver: other").replace("name: hook", "name: other")
@@ -101,7 +104,7 @@ def with_different_configurations_each_notifies():
     wait_for("each notifies", lambda: c.heard()["Twice"] == 2)
 
 
-def a_folder_has_one_process():
+def test_a_folder_has_one_process():
     server = Server(GROUPED % ("0s", "http://127.0.0.1:1"))
     code, _, err = run([TOCSIN, f"--config.file={server.config_path}", f"--storage.path={server.storage}",
                         f"--web.listen-address=127.0.0.1:{free_port()}", "--cluster.listen-address="])
@@ -110,7 +113,7 @@ def a_folder_has_one_process():
     assert Server(GROUPED % ("0s", "http://127.0.0.1:1"), storage=server.folder).stop() == 0
 
 
-def a_folder_that_cannot_be_written_ends_the_start_in_one_line():
+def test_a_folder_that_cannot_be_written_ends_the_start_in_one_line():
     server = Server(GROUPED % ("0s", "http://127.0.0.1:1"))
     assert server.stop() == 0
     code, _, err = run([TOCSIN, f"--config.file={server.config_path}", f"--storage.path={server.config_path}",
@@ -119,7 +122,7 @@ def a_folder_that_cannot_be_written_ends_the_start_in_one_line():
     assert code == 1 and len(errors) == 1 and "cannot be written" in errors[0], (code, err)
 
 
-def a_damaged_snapshot_costs_what_is_damaged():
+def test_a_damaged_snapshot_costs_what_is_damaged():
     sink = Sink()
     server = Server(GROUPED % ("0s", sink.url))
     kept = {post_silence(server.port, silence({"alertname": f"Quiet{i}"})) for i in range(5)}
@@ -141,7 +144,7 @@ def a_damaged_snapshot_costs_what_is_damaged():
     assert again.stop() == 0
 
 
-def a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
+def test_a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
     c = Cluster("tocsin", "tocsin")
     node = c.nodes[0]
     post_silence(node.port, silence({"tag": "quiet"}))
@@ -157,7 +160,7 @@ def a_changed_letter_in_a_snapshot_is_put_right_by_the_others():
     assert "A snapshot is not as tocsin wrote it" in node.output()
 
 
-def who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
+def test_who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
     c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
     for node in c.nodes[1:]:
         assert node.stop() == 0
@@ -167,7 +170,7 @@ def who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
     assert samples(c.nodes[0].port)["tocsin_clock_off_seconds"] == 0
 
 
-def an_acknowledgement_ends_though_the_first_replica_has_a_full_disk():
+def test_an_acknowledgement_ends_though_the_first_replica_has_a_full_disk():
     with Tmpfs("1m") as disk:
         c = Cluster()
         first, second = c.nodes = [Node(c, i, extra=[f"--cluster.peer-name=n{i}"]) for i in range(2)]
@@ -183,7 +186,7 @@ def an_acknowledgement_ends_though_the_first_replica_has_a_full_disk():
         first.kill()
 
 
-def rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start():
+def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start():
     with Tmpfs("2m") as disk:
         def start():
             return Server("rule_files: []\n" + GROUPED % ("0s", "http://127.0.0.1:1"), extra=[f"--storage.tsdb.path={scratch()}", f"--ruler.path={disk.path}"])
@@ -201,7 +204,7 @@ def rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start()
         assert server.stop() == 0
 
 
-def who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
+def test_who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
     """What it sends to the member that it was arrives at itself."""
     c, clock = Cluster("tocsin", "tocsin", "tocsin"), Clock()
     assert c.nodes[1].stop() == 0
@@ -212,11 +215,3 @@ def who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other():
     c.wait_whole(2)
     off = [round(samples(n.port)["tocsin_clock_off_seconds"]) for n in (c.nodes[0], node)]
     assert off == [0, 40] and "agrees with that of most replicas again" not in node.output(), (off, node.output())
-
-
-main([who_is_killed_and_back_under_a_new_name_does_not_outvote_the_other,
-      an_acknowledgement_ends_though_the_first_replica_has_a_full_disk, rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start,
-      a_changed_letter_in_a_snapshot_is_put_right_by_the_others, who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had,
-      a_damaged_snapshot_costs_what_is_damaged, a_group_wait_goes_on_after_kill_9, a_sender_that_died_lets_its_alerts_resolve, a_name_that_does_not_resolve_delays_nobody_else,
-      a_lost_directory_is_filled_by_the_others, with_different_configurations_each_notifies, a_folder_has_one_process,
-      a_folder_that_cannot_be_written_ends_the_start_in_one_line, who_comes_back_hears_what_ended_long_ago])

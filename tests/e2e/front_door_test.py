@@ -99,7 +99,7 @@ def write_config(text):
 URL = f"--web.external-url=http://127.0.0.1{PREFIX}"
 
 
-def the_alert_half_understands_every_phrasing():
+def test_the_alert_half_understands_every_phrasing():
     config = "route: {receiver: r}\nreceivers: [{name: r}]\n"
     server = server_of(config, [URL])
     peer = peer_of("alertmanager", "prometheus-alertmanager",
@@ -113,7 +113,7 @@ def the_alert_half_understands_every_phrasing():
         assert got[0] == status, (method, headers, body, got)
 
 
-def the_prometheus_half_understands_every_phrasing_and_form():
+def test_the_prometheus_half_understands_every_phrasing_and_form():
     flags = [URL, "--web.enable-lifecycle", "--web.enable-admin-api"]
     server = server_of("global: {}\n", [*flags, "--storage.tsdb.path=" + scratch()])
     peer = peer_of("prometheus", "prometheus", [f"--web.listen-address=127.0.0.1:{free_port()}", *flags,
@@ -126,7 +126,7 @@ def the_prometheus_half_understands_every_phrasing_and_form():
                 assert got[0] < 300, (method, path, name, got)
 
 
-def the_alert_half_lets_pages_of_other_sites_read():
+def test_the_alert_half_lets_pages_of_other_sites_read():
     """As github.com/rs/cors with its defaults: reading and posting; anything else only to who asks from here."""
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     for method, headers, allowed in (("GET", {}, True), ("OPTIONS", {}, True), ("DELETE", {}, False),
@@ -137,7 +137,7 @@ def the_alert_half_lets_pages_of_other_sites_read():
         assert got.get("access-control-allow-origin") == ("*" if allowed else None), (method, headers, got)
 
 
-def the_prometheus_half_lets_them_read_what_upstream_does():
+def test_the_prometheus_half_lets_them_read_what_upstream_does():
     server = Server("global: {}\n", extra=["--storage.tsdb.path=" + scratch()])
     for method, path, allowed in (("GET", "labels", True), ("OPTIONS", "read", True), ("GET", "notifications", True), ("POST", "read", False),
                                   ("POST", "write", False), ("PUT", "labels", False), ("GET", "nothing", False)):
@@ -145,7 +145,7 @@ def the_prometheus_half_lets_them_read_what_upstream_does():
         assert ("access-control-allow-origin" in got) == allowed, (method, path, got)
 
 
-def odd_heads_are_read_as_go_reads_them():
+def test_odd_heads_are_read_as_go_reads_them():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     for target, more, status, location in (("http:/-/healthy", "", 200, None), ("http://h:x/-/healthy", "", 400, None), ("//%zz", "", 400, None),
                                            ("/-/healthy%00", "", 404, None), ("//\\other.example/%41", "", 307, "/%5Cother.example/%41"),
@@ -157,7 +157,7 @@ def odd_heads_are_read_as_go_reads_them():
             assert (got.status, got.headers["Location"]) == (status, location), (target, got.status, got.headers["Location"])
 
 
-def a_long_head_on_a_kept_connection_is_sent_back_to_a_new_one():
+def test_a_long_head_on_a_kept_connection_is_sent_back_to_a_new_one():
     server = Server("route: {receiver: r}\nreceivers: [{name: r}]\n")
     bystanders = [http.client.HTTPConnection("127.0.0.1", server.port, timeout=20) for _ in range(4)]
     for target, headers in (("?" + "q" * 50_000, {}), ("", {"X-Long": "h" * 50_000}), ("", {"Cookie": "c=" + "c" * 20_000}),
@@ -170,8 +170,3 @@ def a_long_head_on_a_kept_connection_is_sent_back_to_a_new_one():
             kept.request("GET", "/-/healthy" + target, headers=headers)
             raise AssertionError(kept.getresponse().status)
         assert ask(server.port, "GET", "/-/healthy" + target, headers)[0] == 200
-
-
-main([the_alert_half_understands_every_phrasing, the_prometheus_half_understands_every_phrasing_and_form,
-      the_alert_half_lets_pages_of_other_sites_read, the_prometheus_half_lets_them_read_what_upstream_does,
-      odd_heads_are_read_as_go_reads_them, a_long_head_on_a_kept_connection_is_sent_back_to_a_new_one])

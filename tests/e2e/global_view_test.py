@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`tocsin store` and `tocsin query`: a pair's blocks in a bucket, asked as one, by a querier and by one above it; and what is said when the store is gone."""
 import contextlib
 import json
@@ -11,7 +10,7 @@ import time
 import urllib.parse
 
 from compact_test import HOUR, START, make_bucket
-from harness import TOCSIN, Process, Sink, call, free_port, get_json, main, run, samples, scratch, wait_for
+from harness import TOCSIN, Process, Sink, call, free_port, get_json, run, samples, scratch, wait_for
 from protobuf_lib import field
 from shipping_test import server
 from tsdb_lib import write_request
@@ -29,7 +28,7 @@ def ask(querier, query, t, **more):
     return get_json(querier.port, "/api/v1/query?" + urllib.parse.urlencode({"query": query, "time": t, **more}))
 
 
-def a_pair_is_one_and_a_store_that_is_gone_is_named():
+def test_a_pair_is_one_and_a_store_that_is_gone_is_named():
     bucket = make_bucket(4, servers=("a", "b"))
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": bucket}})
     store = role("store", f"--objstore.config={config}", f"--data-dir={scratch()}")
@@ -57,7 +56,7 @@ def a_pair_is_one_and_a_store_that_is_gone_is_named():
         assert process.stop() == 0, process.output()
 
 
-def a_store_that_is_given_up_is_not_awaited_anew():
+def test_a_store_that_is_given_up_is_not_awaited_anew():
     store = gateway()
     querier = role("query", f"--endpoint=127.0.0.1:{store.grpc}", "--store.unhealthy-timeout=3s")
     wait_for("the store to be known", lambda: get_json(querier.port, "/api/v1/stores")["data"].get("store"))
@@ -80,32 +79,32 @@ def is_refused(why, *flags):
     assert code == 1 and why in out + err, (code, out + err)
 
 
-def an_empty_grpc_address_is_an_error():
+def test_an_empty_grpc_address_is_an_error():
     code, out, err = run([TOCSIN, "query", "--http-address=127.0.0.1:0", "--grpc-address="])
     assert code == 1 and "listen tcp" in err, (code, out + err)
 
 
-def a_group_may_say_how_it_is_looked_up():
+def test_a_group_may_say_how_it_is_looked_up():
     querier = role("query", "--endpoint-group=dns+127.0.0.1:1", "--endpoint-group=127.0.0.1:2")
     assert sorted(e["name"] for e in get_json(querier.port, "/api/v1/stores")["data"]["unknown"]) == ["127.0.0.1:1", "127.0.0.1:2"]
     is_refused("a strict endpoint is one address", "--endpoint-strict=dns+a:1")
 
 
-def a_querier_heeds_its_features_and_that_cors_is_off():
+def test_a_querier_heeds_its_features_and_that_cors_is_off():
     querier = role("query", "--enable-feature=promql-experimental-functions", "--web.disable-cors", "--query.max-concurrent=0")
     assert samples(querier.port)["prometheus_engine_queries_concurrent_max"] == 1024
     status, headers, body = call(querier.port, "GET", "/api/v1/query?query=limitk(1,vector(1))", headers={"Origin": "http://elsewhere"})
     assert status == 200 and "access-control" not in str(headers).lower(), (headers, body)
 
 
-def queriers_and_rulers_show_their_flags_without_secrets():
+def test_queriers_and_rulers_show_their_flags_without_secrets():
     assert get_json(role("query", "--query.timeout=90s").port, "/api/v1/status/flags")["data"]["query.timeout"] == "1m30s"
     ruler = role("rule", f"--data-dir={scratch()}", "--query=127.0.0.1:1", "--alertmanagers.url=http://me:sesame@127.0.0.1:1")
     shown = get_json(ruler.port, "/api/v1/status/flags")["data"]
     assert shown["eval-interval"] == "1m0s" and "sesame" not in str(shown), shown
 
 
-def a_store_without_a_pause_or_a_span_of_time_does_not_start():
+def test_a_store_without_a_pause_or_a_span_of_time_does_not_start():
     config = json.dumps({"type": "FILESYSTEM", "config": {"directory": scratch()}})
     for flags in (["--sync-block-duration=0s"], ["--min-time=-1w", "--max-time=-2w"]):
         code, _, err = run([TOCSIN, "store", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", f"--objstore.config={config}",
@@ -113,7 +112,7 @@ def a_store_without_a_pause_or_a_span_of_time_does_not_start():
         assert code == 1 and "greater than" in err, (flags, err)
 
 
-def a_tenant_sees_its_own_series_only():
+def test_a_tenant_sees_its_own_series_only():
     store = gateway()
     for label, own, other in (("server", "a", "b"), ("n", "1", "2")):  # an external label, and one of the series
         querier = querier_of(store, "--query.enforce-tenancy", f"--query.tenant-label-name={label}", "--query.tenant-header=Team")
@@ -131,7 +130,7 @@ def a_tenant_sees_its_own_series_only():
     is_refused("not supported", "--query.enforce-tenancy", "--query.tenant-certificate-field=commonName")
 
 
-def a_request_beyond_the_limits_fails():
+def test_a_request_beyond_the_limits_fails():
     querier = querier_of(gateway("--store.limits.request-series=3", "--store.grpc.series-sample-limit=96"))
     for selector, complaint in (('m{server="a"}', ""), ("m", "3 series"), ('m{n="0"}[3h]', ""), ('m{server="a"}[3h]', "96 samples")):
         warnings = "".join(ask(querier, selector, START + 3 * HOUR).get("warnings", []))
@@ -146,7 +145,7 @@ def certificate():
     return folder
 
 
-def over_tls_a_store_answers_those_it_trusts():
+def test_over_tls_a_store_answers_those_it_trusts():
     folder = certificate()
     cert, key = folder + "/public.crt", folder + "/private.key"
     store = gateway(f"--grpc-server-tls-cert={cert}", f"--grpc-server-tls-key={key}", f"--grpc-server-tls-client-ca={cert}")
@@ -157,13 +156,13 @@ def over_tls_a_store_answers_those_it_trusts():
     assert store.stop() == 0, store.output()
 
 
-def shards_share_the_series():
+def test_shards_share_the_series():
     querier = querier_of(gateway())
     shards = [ask(querier, "sum by (n) (m)", START, shard_info=json.dumps({"shard_index": i, "total_shards": 2, "by": True, "labels": ["n"]})) for i in (0, 1)]
     assert sorted(s["metric"]["n"] for shard in shards for s in shard["data"]["result"]) == ["0", "1", "2"]
 
 
-def only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error():
+def test_only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error():
     store = gateway()
     querier = role("query", f"--endpoint-strict=127.0.0.1:{store.grpc}", "--endpoint-strict=127.0.0.1:1")
     for port, series, warned in (store.grpc, 6, False), (1, 0, True), (2, 0, False):
@@ -174,7 +173,7 @@ def only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error():
         assert status >= 400 and why in body, (status, body)
 
 
-def a_time_that_counts_from_now_moves_on():
+def test_a_time_that_counts_from_now_moves_on():
     store = gateway(f"--max-time={START + 2 * HOUR - int(time.time()) - 3}s", "--sync-block-duration=0.1s")
     wait_for("the later blocks", lambda: samples(store.port)["thanos_bucket_store_blocks_loaded"] == 4)
 
@@ -189,24 +188,24 @@ def replica_with(name, points):
     return f"--endpoint=127.0.0.1:{grpc}"
 
 
-def by_interval_a_pair_has_no_gap_and_its_resets():
+def test_by_interval_a_pair_has_no_gap_and_its_resets():
     querier = role("query", "--query.replica-label=replica", "--deduplication.func=interval",
                    replica_with("a", [(10, 10), (20, 20), (40, 1)]), replica_with("b", [(12, 12), (22, 22), (32, 32)]))
     assert [t - START for t, _ in ask(querier, "m[1m]", START + 50)["data"]["result"][0]["values"]] == [10, 20, 32, 40]
     assert ask(querier, "resets(m[1m])", START + 50)["data"]["result"][0]["value"][1] == "1"
 
 
-def a_series_that_ended_is_gone_from_a_pair():
+def test_a_series_that_ended_is_gone_from_a_pair():
     marker, = struct.unpack(">d", bytes.fromhex("7ff0000000000002"))
     querier = role("query", "--query.replica-label=replica", replica_with("a", [(10, 1), (20, marker)]), replica_with("b", [(12, 1), (22, marker)]))
     assert ask(querier, "m", START + 15)["data"]["result"] and not ask(querier, "m", START + 50)["data"]["result"]
 
 
-def a_dot_matches_a_line_break():
+def test_a_dot_matches_a_line_break():
     assert ask(role("query", replica_with('"a\\nb"', [(10, 1)])), 'm{replica=~"a.b"}', START + 10)["data"]["result"]
 
 
-def the_external_prefix_is_that_of_the_routes():
+def test_the_external_prefix_is_that_of_the_routes():
     assert get_json(role("query", "--web.external-prefix=/t").port, "/t/api/v1/labels")["data"] == []
 
 
@@ -215,14 +214,14 @@ def grpc_call(process, method, *messages, packed=False):
                                    input=b"".join(struct.pack(">?I", packed, len(m)) + m for m in messages))
 
 
-def a_request_may_come_in_snappy():
+def test_a_request_may_come_in_snappy():
     plain, packed = field(1, "__name__"), field(5, 1 << 60)
     pieces = (0xFF, b"sNaPpY"), (1, bytes(4) + plain), (0, bytes(4) + bytes([len(packed), len(packed) - 1 << 2]) + packed)
     request = b"".join(struct.pack("<I", len(data) << 8 | kind) + data for kind, data in pieces)
     assert grpc_call(gateway(), "thanos.Store/LabelValues", request, packed=True)[5:] == field(1, "m")
 
 
-def exemplars_of_a_pair_are_one_list():
+def test_exemplars_of_a_pair_are_one_list():
     def found(querier, selector):
         data = get_json(querier.port, "/api/v1/query_exemplars?query=" + selector)["data"]
         return [(s["seriesLabels"], [x["timestamp"] - START for x in s["exemplars"]]) for s in data]
@@ -234,7 +233,7 @@ def exemplars_of_a_pair_are_one_list():
     assert found(querier, 'm{replica="b"}') == found(tenant, "m") == [({"__name__": "m"}, [20, 30])]
 
 
-def reflection_answers_each_question_of_a_call():
+def test_reflection_answers_each_question_of_a_call():
     questions = field(7, ""), field(4, "thanos.info.Info.Info"), field(3, "store.proto"), field(3, "health.proto"), field(4, "thanos.Stores")
     rest = grpc_call(role("query"), "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", *questions)
     for wanted in (b"grpc.health.v1.Health", b".thanos.ZLabelSet", b"skip_chunks", b"SERVING", b"not described"):
@@ -243,7 +242,7 @@ def reflection_answers_each_question_of_a_call():
         rest = rest[end:]
 
 
-def a_querier_answers_what_is_under_way_at_sigterm():
+def test_a_querier_answers_what_is_under_way_at_sigterm():
     querier, form = role("query"), b"query=vector(42)"
     with socket.create_connection(("127.0.0.1", querier.port), timeout=20) as running:
         running.sendall(b"POST /api/v1/query HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -256,7 +255,7 @@ def a_querier_answers_what_is_under_way_at_sigterm():
     assert b'"42"' in answer and querier.p.wait(20) == 0, (answer, querier.output())
 
 
-def a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
+def test_a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
     rules, grpc, slow = os.path.join(scratch(), "rules.yml"), free_port(), Sink(delay=2)  # which holds up the end
     with open(rules, "w", encoding="utf-8") as f:
         f.write("groups: [{name: some, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]")
@@ -272,7 +271,7 @@ def a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped():
     assert process.p.wait(20) == 0, process.output()
 
 
-def stores_are_named_in_files():
+def test_stores_are_named_in_files():
     folder = scratch()
 
     def write(name, text):
@@ -328,7 +327,7 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.po
         return max(b - a for a, b in zip(times, times[1:])) if len(times) > 1 else 1000
 
 
-def a_replica_that_was_away_shows_no_gap():
+def test_a_replica_that_was_away_shows_no_gap():
     ports = [free_port() for _ in range(3)]
     stays, goes = Replica("a", "127.0.0.2", ports, "127.0.0.3"), Replica("b", "127.0.0.3", ports, "127.0.0.2")
     wait_for("samples", lambda: len(stays.times()) > 3 and len(goes.times()) > 3)
@@ -348,17 +347,3 @@ def a_replica_that_was_away_shows_no_gap():
     wait_for("the gap without the other one", lambda: goes.widest() > 4)
     assert b'"warnings":["receive from 127.0.0.2' in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.host)[2]
     assert goes.process.stop() == 0, goes.process.output()
-
-
-if __name__ == "__main__":
-    main([a_replica_that_was_away_shows_no_gap, a_pair_is_one_and_a_store_that_is_gone_is_named, an_empty_grpc_address_is_an_error,
-          a_group_may_say_how_it_is_looked_up, a_store_that_is_given_up_is_not_awaited_anew,
-          a_querier_heeds_its_features_and_that_cors_is_off,
-          queriers_and_rulers_show_their_flags_without_secrets,
-          a_store_without_a_pause_or_a_span_of_time_does_not_start,
-          a_tenant_sees_its_own_series_only,
-          a_request_beyond_the_limits_fails, stores_are_named_in_files, by_interval_a_pair_has_no_gap_and_its_resets,
-          exemplars_of_a_pair_are_one_list, reflection_answers_each_question_of_a_call, shards_share_the_series, a_time_that_counts_from_now_moves_on,
-          over_tls_a_store_answers_those_it_trusts, a_series_that_ended_is_gone_from_a_pair, the_external_prefix_is_that_of_the_routes,
-          a_querier_answers_what_is_under_way_at_sigterm, a_server_that_stops_is_not_asked_for_the_rules_that_it_has_dropped,
-          a_request_may_come_in_snappy, a_dot_matches_a_line_break, only_stores_that_are_chosen_are_asked_and_none_at_all_may_be_an_error])

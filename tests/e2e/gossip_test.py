@@ -1,6 +1,5 @@
 """The mesh against Debian's Alertmanager 0.25: membership both ways, silences both ways, death and good-bye as it sees them and as we
 do, large states, TLS; and tocsin nodes among themselves: labels, encryption, messages of their own."""
-# peers
 import base64
 import subprocess
 import threading
@@ -8,7 +7,7 @@ import threading
 from harness import *
 from protobuf_lib import field, varint
 
-PEER = os.path.join(OPT.bin, "e2e", "e2e_gossip_peer")
+PEER = os.path.join(BIN, "e2e", "e2e_gossip_peer")
 AM_CONFIG = "route: {receiver: none}\nreceivers: [{name: none}]\n"
 
 
@@ -109,7 +108,7 @@ def agree(*nodes, count=None):
     return same
 
 
-def we_join_and_both_see_both():
+def test_we_join_and_both_see_both():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -118,7 +117,7 @@ def we_join_and_both_see_both():
     assert am.members()[peer.node] == f"127.0.0.1:{peer.port}"
 
 
-def it_joins_us_and_both_see_both():
+def test_it_joins_us_and_both_see_both():
     g = free_port()
     peer = Peer(free_port())
     am = Alertmanager(g, peers=[peer.port])
@@ -126,7 +125,7 @@ def it_joins_us_and_both_see_both():
     wait_for("a member that is no tocsin", lambda: peer.find("member joined", "tocsin=0"), 5)
 
 
-def silences_cross_in_both_directions():
+def test_silences_cross_in_both_directions():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -142,7 +141,7 @@ def silences_cross_in_both_directions():
     assert am.silences()[uuid(1)]["status"]["state"] == "active"
 
 
-def what_is_too_long_for_a_packet_goes_by_tcp():
+def test_what_is_too_long_for_a_packet_goes_by_tcp():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -153,7 +152,7 @@ def what_is_too_long_for_a_packet_goes_by_tcp():
     wait_for("our long silence there", lambda: uuid(2) in am.silences(), 3)
 
 
-def a_burst_arrives_whole_and_soon():
+def test_a_burst_arrives_whole_and_soon():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -165,7 +164,7 @@ def a_burst_arrives_whole_and_soon():
     assert time.monotonic() - started < 8
 
 
-def states_reach_a_joiner_by_push_pull():
+def test_states_reach_a_joiner_by_push_pull():
     g = free_port()
     am = Alertmanager(g)
     for i in range(300):
@@ -180,7 +179,7 @@ def states_reach_a_joiner_by_push_pull():
     wait_for("our state there", lambda: len(late.silences()) == 2000, 10)
 
 
-def a_killed_alertmanager_is_found_out_in_upstreams_time():
+def test_a_killed_alertmanager_is_found_out_in_upstreams_time():
     a, b = free_port(), free_port()
     am, other = Alertmanager(a), Alertmanager(b, peers=[a])
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{a}")
@@ -194,7 +193,7 @@ def a_killed_alertmanager_is_found_out_in_upstreams_time():
     wait_for("its death there", lambda: name not in am.members(), 12)
 
 
-def we_are_found_out_when_killed_and_let_go_when_leaving():
+def test_we_are_found_out_when_killed_and_let_go_when_leaving():
     g = free_port()
     am = Alertmanager(g)
     third = Alertmanager(free_port(), peers=[g])
@@ -213,7 +212,7 @@ def we_are_found_out_when_killed_and_let_go_when_leaving():
     assert 4.0 <= time.monotonic() - killed <= 28
 
 
-def its_good_bye_is_no_death():
+def test_its_good_bye_is_no_death():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -225,7 +224,7 @@ def its_good_bye_is_no_death():
     assert peer.when("member left", name) - started < 2.5
 
 
-def a_returning_alertmanager_is_a_member_again():
+def test_a_returning_alertmanager_is_a_member_again():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -236,7 +235,7 @@ def a_returning_alertmanager_is_a_member_again():
     wait_for("agreement again", agree(am, peer), 20)
 
 
-def nothing_is_queued_or_failed_there():
+def test_nothing_is_queued_or_failed_there():
     g = free_port()
     am = Alertmanager(g)
     peer = Peer(free_port(), "--peer", f"127.0.0.1:{g}")
@@ -264,7 +263,7 @@ def certificates(folder):
             "-extfile", "ext")
 
 
-def over_tls_all_of_it_works_too():
+def test_over_tls_all_of_it_works_too():
     folder = scratch()
     certificates(folder)
     tls = os.path.join(folder, "tls.yml")
@@ -292,7 +291,7 @@ def over_tls_all_of_it_works_too():
     assert time.monotonic() - killed >= 4
 
 
-def tocsins_know_each_other_and_keep_their_own_keys_to_themselves():
+def test_tocsins_know_each_other_and_keep_their_own_keys_to_themselves():
     a = Peer(free_port())
     b = Peer(free_port(), "--peer", f"127.0.0.1:{a.port}")
     g = free_port()
@@ -308,7 +307,7 @@ def tocsins_know_each_other_and_keep_their_own_keys_to_themselves():
     wait_for("the burst", lambda: len(b.delivered("tocsin.alert")) == 501, 5)
 
 
-def labels_and_keys_keep_strangers_out():
+def test_labels_and_keys_keep_strangers_out():
     folder = scratch()
     keys = [base64.b64encode(bytes([n]) * 32).decode() for n in range(2)]
     for n, text in (("first", keys[0]), ("both", keys[1] + "\n" + keys[0]), ("other", keys[1])):
@@ -329,7 +328,7 @@ def labels_and_keys_keep_strangers_out():
     assert rotating.p.poll() is None
 
 
-def over_ipv6_and_by_name():
+def test_over_ipv6_and_by_name():
     if not socket.has_ipv6 or "0000000000000001" not in open("/proc/net/if_inet6", encoding="ascii").read():
         return
     g = free_port()
@@ -345,7 +344,7 @@ def over_ipv6_and_by_name():
     wait_for("agreement", agree(named, second), 10)
 
 
-def a_port_that_is_taken_is_said_at_once():
+def test_a_port_that_is_taken_is_said_at_once():
     port = free_port()
     with socket.socket() as s:
         s.bind(("127.0.0.1", port))
@@ -354,11 +353,3 @@ def a_port_that_is_taken_is_said_at_once():
     assert code == 1 and "address already in use" in err, (code, err)
     code, _, err = run([PEER, "--listen", "127.0.0.1:x"], timeout=10)
     assert code == 1 and 'wrong port "x"' in err, (code, err)
-
-
-main([we_join_and_both_see_both, it_joins_us_and_both_see_both, silences_cross_in_both_directions,
-      what_is_too_long_for_a_packet_goes_by_tcp, a_burst_arrives_whole_and_soon, states_reach_a_joiner_by_push_pull,
-      a_killed_alertmanager_is_found_out_in_upstreams_time, we_are_found_out_when_killed_and_let_go_when_leaving,
-      its_good_bye_is_no_death, a_returning_alertmanager_is_a_member_again, nothing_is_queued_or_failed_there,
-      over_tls_all_of_it_works_too, tocsins_know_each_other_and_keep_their_own_keys_to_themselves, labels_and_keys_keep_strangers_out,
-      over_ipv6_and_by_name, a_port_that_is_taken_is_said_at_once])

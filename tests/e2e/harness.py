@@ -1,6 +1,11 @@
-"""What the end-to-end tests share: processes that cannot outlive the test, free loopback ports, a webhook sink that keeps what it
-hears, polling with deadlines, and the closing line. Python's standard library only."""
-import argparse
+"""Helpers for the end-to-end tests: child processes that cannot outlive a test, free loopback ports,
+a webhook receiver that records its requests, and polling with a deadline.
+
+Environment variables:
+  TOCSIN_BIN    The build directory whose programs are tested. The default is build/dev.
+  TOCSIN_LONG   If set, tests that have a size use the large one.
+  TOCSIN_KEEP   If set, temporary directories are kept for inspection.
+"""
 import atexit
 import ctypes
 import http.client
@@ -15,25 +20,47 @@ import sys
 import tempfile
 import threading
 import time
-import traceback
+
+import pytest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 _processes, _folders = [], []
 _libc = ctypes.CDLL(None, use_errno=True)
 
+BIN = os.path.abspath(os.environ.get("TOCSIN_BIN") or os.path.join(ROOT, "build", "dev"))
+LONG_RUN = bool(os.environ.get("TOCSIN_LONG"))
+TOCSIN = os.path.join(BIN, "tocsin")
+TOCSINCTL = os.path.join(BIN, "tocsinctl")
 
-def arguments():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", default=os.path.join(ROOT, "build", "release"))
-    parser.add_argument("--only", action="append", default=[])
-    parser.add_argument("--long", action="store_true")
-    opt, _ = parser.parse_known_args()
-    return opt
+# The recorded cases. CONTRIBUTING.md explains the optional, larger set.
+CASES = os.path.abspath(os.environ.get("TOCSIN_CASES") or os.path.join(ROOT, "tests", "conformance", "data"))
+
+# ./dev unpacks Debian's Alertmanager, Prometheus and node exporter here. They take precedence over PATH.
+PEERS = os.path.join(ROOT, "build", "peers")
+os.environ["PATH"] = os.pathsep.join([os.path.join(PEERS, "bin"), os.environ["PATH"], "/usr/sbin", "/sbin"])
+PEER_PROGRAMS = ("prometheus", "promtool", "prometheus-alertmanager", "amtool", "prometheus-node-exporter")
+UPSTREAM_NAMES = {"prometheus-alertmanager": "alertmanager", "prometheus-node-exporter": "node_exporter"}
 
 
-OPT = arguments()
-TOCSIN = os.path.join(OPT.bin, "tocsin")
-TOCSINCTL = os.path.join(OPT.bin, "tocsinctl")
+def skip_missing(program):
+    """Skips the test because an optional program is not installed. CI accepts no other kind of skip."""
+    pytest.skip(f"optional program is missing: {program}")
+
+
+def require_program(name):
+    """Returns the path of an optional program, or skips the test if it is not installed."""
+    return shutil.which(name) or shutil.which(UPSTREAM_NAMES.get(name, name)) or skip_missing(name)
+
+
+def command_line(argv):
+    """Converts the arguments to strings, and replaces the name of a peer program by its path."""
+    program, *arguments = map(str, argv)
+    return [require_program(program) if program in PEER_PROGRAMS else program, *arguments]
+
+
+def integer_setting(name, default):
+    """Returns the value of the environment variable TOCSIN_<name>, or the default."""
+    return int(os.environ.get("TOCSIN_" + name) or default)
 
 
 def scratch():
@@ -64,7 +91,7 @@ class Process:
     shared = False
 
     def __init__(self, argv, name="process", env=None, cwd=None, pass_fds=(), preexec=None):
-        self.argv, self.name = [str(a) for a in argv], name
+        self.argv, self.name = command_line(argv), name
         self.log = os.path.join(scratch(), name + ".log")
         full = dict(os.environ)
         full.update(env or {})
@@ -107,15 +134,15 @@ class Process:
             return None
 
 
-def _let_count(process):
-    """Under ./dev cover a server that is done with is asked to stop first: it writes its counters as it ends."""
-    if "GCOV_PREFIX" in os.environ and TOCSIN in process.argv:
+def _flush_coverage(process):
+    """Stops a server gracefully during a coverage run, because it writes its counters when it exits."""
+    if "TOCSIN_COVERAGE" in os.environ and TOCSIN in process.argv:
         process.stop(10)
 
 
 def _clean():
     for process in _processes:
-        _let_count(process)
+        _flush_coverage(process)
         if process.alive():
             process.p.kill()
             try:
@@ -234,10 +261,6 @@ class Sink:
         self.server.shutdown()
 
 
-class Skip(Exception):
-    """What a test raises when the machine cannot do it; the text says what is missing."""
-
-
 def samples(port):
     """/metrics as {'name{labels}': value}."""
     out = {}
@@ -283,39 +306,20 @@ def rfc3339(t):
 def run(argv, stdin=None, timeout=60, env=None, cwd=None):
     full = dict(os.environ)
     full.update(env or {})
-    done = subprocess.run([str(a) for a in argv], input=stdin.encode() if isinstance(stdin, str) else stdin,
+    done = subprocess.run(command_line(argv), input=stdin.encode() if isinstance(stdin, str) else stdin,
                           stdin=subprocess.DEVNULL if stdin is None else None, stdout=subprocess.PIPE,
                           stderr=subprocess.PIPE, timeout=timeout, env=full, cwd=cwd)
     return done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
 
 
-def main(tests):
-    """Runs the functions given, prints a line each and the closing line, exits 1 if one failed."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # what was made is cleaned up then, too
-    passed = failed = skipped = 0
-    for test in tests:
-        if OPT.only and test.__name__ not in OPT.only:
-            continue
-        started = time.monotonic()
-        try:
-            test()
-            passed += 1
-            print(f"ok   {test.__name__}  {time.monotonic() - started:.1f}s", flush=True)
-        except Skip as e:
-            skipped += 1
-            print(f"SKIP {test.__name__}: {e}", flush=True)
-        except (Exception, SystemExit) as e:  # a test that fails must not hide the ones after it
-            failed += 1
-            print(f"FAIL {test.__name__}: {e}", flush=True)
-            if not isinstance(e, (AssertionError, SystemExit)):
-                traceback.print_exc()
-            for process in _processes[-3:]:
-                print(f"--- {process.name} {' '.join(process.argv[:1])}: last lines", flush=True)
-                print(process.output()[-1500:], flush=True)
-        finally:
-            for process in _processes:
-                if process.alive() and not process.shared:
-                    _let_count(process)
-                    process.kill()
-    print(f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else ""))
-    sys.exit(1 if failed else 0)
+def recent_output():
+    """Returns the last lines that the three most recently started processes wrote."""
+    return "".join(f"--- {p.name} ({p.argv[0]})\n{p.output()[-1500:]}\n" for p in _processes[-3:])
+
+
+def stop_test_processes():
+    """Kills the processes of the test that just ended. Shared processes keep running."""
+    for process in _processes:
+        if process.alive() and not process.shared:
+            _flush_coverage(process)
+            process.kill()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The chart and the overlays in their shapes: they render, their parts fit together, and every container starts with its own arguments and
 configuration. Needs helm; ./dev setup has it from conda-forge."""
 import functools
@@ -9,7 +8,7 @@ import shutil
 
 import deploy_test
 from deploy_test import Reader, only
-from harness import ROOT, TOCSIN, TOCSINCTL, Process, Server, Skip, call, free_port, get_json, main, run, scratch, wait_for
+from harness import ROOT, TOCSIN, TOCSINCTL, Process, Server, call, free_port, get_json, run, scratch, skip_missing, wait_for
 
 CHART = os.path.join(ROOT, "deploy", "helm", "tocsin")
 SHAPES = {"alerts": [], "single": ["--set", "replicas=1,externalURL=https://ops.example.com/alerts"]}
@@ -21,7 +20,7 @@ OVERLAYS = ["overlays/both", "overlays/bucket"]
 def helm(*argv):
     program = shutil.which("helm", path=os.environ["PATH"] + ":" + os.path.join(ROOT, "build", "helm", "bin"))
     if not program or not shutil.which("kubectl"):
-        raise Skip("no helm (conda-forge: kubernetes-helm) or no kubectl (Debian: kubernetes-client)")
+        skip_missing("helm or kubectl")
     code, out, err = run([program, *argv], env={"HOME": scratch()})
     assert code == 0, err
     return out
@@ -41,12 +40,12 @@ def rendered(shape, *more):
     return [Reader(part).block(0) for part in re.split(r"^---$", out, flags=re.M)]
 
 
-def the_chart_is_clean_in_every_shape():
+def test_the_chart_is_clean_in_every_shape():
     for shape, values in SHAPES.items():
         assert "0 chart(s) failed" in helm("lint", CHART, *values), shape
 
 
-def mounts_and_selectors_lead_somewhere():
+def test_mounts_and_selectors_lead_somewhere():
     for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
         made = {(d["kind"], d["metadata"]["name"]) for d in documents}
@@ -67,7 +66,7 @@ def mounts_and_selectors_lead_somewhere():
             assert {p["targetPort"] for p in service["spec"]["ports"]} <= ports
 
 
-def no_default_is_merged_into_what_the_operator_wrote():
+def test_no_default_is_merged_into_what_the_operator_wrote():
     documents = rendered("alerts", "--set", "config.route.receiver=r,config.receivers[0].name=r")
     assert Reader(only(documents, "ConfigMap")["data"]["tocsin.yml"]).block(0) == {"route": {"receiver": "r"}, "receivers": [{"name": "r"}]}
     assert "limits" not in deploy_test.container_of(rendered("both"))["resources"]
@@ -93,7 +92,7 @@ def start(container, files):
     assert process.stop() == 0, process.output()[-2000:]
 
 
-def every_container_starts_with_its_arguments():
+def test_every_container_starts_with_its_arguments():
     bucket = scratch()
     for shape in [*SHAPES, *OVERLAYS]:
         documents = rendered(shape)
@@ -107,11 +106,11 @@ def every_container_starts_with_its_arguments():
             start(one["spec"]["template"]["spec"]["containers"][0], files)
 
 
-def notifications_link_to_where_people_reach_the_pages():
+def test_notifications_link_to_where_people_reach_the_pages():
     assert "--web.external-url=https://ops.example.com/alerts" in deploy_test.container_of(rendered("single"))["args"]
 
 
-def pods_are_scraped_by_their_annotations_under_their_names_while_they_run():
+def test_pods_are_scraped_by_their_annotations_under_their_names_while_they_run():
     pods = [{"targets": [f"127.0.0.{n}"], "labels": {"__meta_kubernetes_" + name: value for name, value in {
         "namespace": "shop", "pod_name": phase, "pod_phase": phase, "pod_annotation_prometheus_io_scrape": "true",
         "pod_annotation_prometheus_io_port": "1", "pod_annotation_prometheus_io_path": "/stats"}.items()}} for n, phase in ((1, "Running"), (2, "Succeeded"))]
@@ -120,9 +119,3 @@ def pods_are_scraped_by_their_annotations_under_their_names_while_they_run():
                      extra=["--storage.tsdb.path=" + scratch()]) for text in texts]:
         targets = wait_for("targets", lambda s=s: get_json(s.port, "/api/v1/targets")["data"]["activeTargets"], 30)
         assert [(t["scrapeUrl"], t["labels"].get("namespace"), t["labels"].get("pod")) for t in targets] == [("http://127.0.0.1:1/stats", "shop", "Running")]
-
-
-if __name__ == "__main__":
-    main([the_chart_is_clean_in_every_shape, mounts_and_selectors_lead_somewhere, no_default_is_merged_into_what_the_operator_wrote,
-          every_container_starts_with_its_arguments, notifications_link_to_where_people_reach_the_pages,
-          pods_are_scraped_by_their_annotations_under_their_names_while_they_run])

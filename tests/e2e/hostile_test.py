@@ -128,7 +128,7 @@ class Canary:
 CONFIGS = 1000
 
 
-def a_thousand_broken_configurations_are_judged_alike_by_check_config_and_reload():
+def test_a_thousand_broken_configurations_are_judged_alike_by_check_config_and_reload():
     rng, folder = random.Random(1), scratch()
     texts = [mutated(RICH, rng) for _ in range(CONFIGS)]
     names = []
@@ -303,7 +303,7 @@ def talk(port, seed, count, problems, figures):
     talker.close()
 
 
-def ten_thousand_mutated_requests_are_answered_and_change_nothing():
+def test_ten_thousand_mutated_requests_are_answered_and_change_nothing():
     server = Server(QUIET, extra=["--web.get-concurrency=100"])
     canary = Canary(server.port)
     problems, figures = [], {}
@@ -364,7 +364,7 @@ def seconds_until_end(s, began):
     return time.monotonic() - began
 
 
-def every_bad_client_is_ended_within_20_s():
+def test_every_bad_client_is_ended_within_20_s():
     server = Server(QUIET, env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"})
     canary = Canary(server.port)
     post_alerts(server.port, *[alert(f"Big{i}", annotations={"t": "x" * 20000}) for i in range(400)])
@@ -431,7 +431,7 @@ def every_bad_client_is_ended_within_20_s():
     no_sanitizer_spoke(server)
 
 
-def clients_that_reset_leave_nothing_behind():
+def test_clients_that_reset_leave_nothing_behind():
     server = Server(QUIET)
     canary = Canary(server.port)
     base = len(os.listdir(f"/proc/{server.pid}/fd"))
@@ -446,9 +446,3 @@ def clients_that_reset_leave_nothing_behind():
     canary.sings()
     assert server.stop() == 0
     no_sanitizer_spoke(server)
-
-
-if __name__ == "__main__":
-    main([a_thousand_broken_configurations_are_judged_alike_by_check_config_and_reload,
-          ten_thousand_mutated_requests_are_answered_and_change_nothing, every_bad_client_is_ended_within_20_s,
-          clients_that_reset_leave_nothing_behind])

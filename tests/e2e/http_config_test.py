@@ -99,7 +99,7 @@ def drive(make_rows, env=None):
     server.stop()
 
 
-def credentials():
+def test_credentials():
     def rows(w):
         user, password, token = w.file("user", " alice\n"), w.file("password", "se cret\n"), w.file("token", "tok3n\n")
         b = basic("alice", "se cret")
@@ -118,7 +118,7 @@ def credentials():
     drive(rows)
 
 
-def tls():
+def test_tls():
     def rows(w):
         ca, pem = {"tls_config": {"ca_file": w.ca.crt}}, text_of(w.ca.crt)
         crt, key = w.client
@@ -149,7 +149,7 @@ def tls():
     drive(rows)
 
 
-def min_version_refuses_older_servers():
+def test_min_version_refuses_older_servers():
     w = World()
     gate = Gate(tls=server_tls(w.pair, max_version=ssl.TLSVersion.TLSv1_2))
     server = Server(configuration([receiver("new", gate.url(), {"tls_config": {"ca_file": w.ca.crt, "min_version": "TLS13"}})]))
@@ -159,7 +159,7 @@ def min_version_refuses_older_servers():
     server.stop()
 
 
-def http2_is_offered_unless_switched_off():
+def test_http2_is_offered_unless_switched_off():
     w = World()
     trusted = {"tls_config": {"ca_file": w.ca.crt}}
     off, on = (Gate(lambda r: f"alpn {r.alpn}" if r.alpn == "h2" else None, tls=server_tls(w.pair, alpn=["h2", "http/1.1"])) for _ in range(2))
@@ -171,7 +171,7 @@ def http2_is_offered_unless_switched_off():
     server.stop()
 
 
-def proxies():
+def test_proxies():
     def rows(w):
         ca = {"tls_config": {"ca_file": w.ca.crt}}
         plain, auth, header = (Gate() for _ in range(3))
@@ -214,7 +214,7 @@ def proxies():
     drive(rows)
 
 
-def a_no_proxy_entry_with_another_port_does_not_count():
+def test_a_no_proxy_entry_with_another_port_does_not_count():
     target = Gate()
     proxy = Proxy(target)
     server = Server(configuration([receiver("p", "http://0.0.0.0:1/", {"proxy_url": proxy.url(), "no_proxy": "0.0.0.0:2,0.0.0.0/32:1"})]))
@@ -223,7 +223,7 @@ def a_no_proxy_entry_with_another_port_does_not_count():
     server.stop()
 
 
-def a_proxy_that_has_not_the_configured_name_is_refused():
+def test_a_proxy_that_has_not_the_configured_name_is_refused():
     w = World()
     gate = Gate(tls=server_tls(w.inside))
     proxy = Proxy(gate, tls=server_tls(w.pair))
@@ -235,7 +235,7 @@ def a_proxy_that_has_not_the_configured_name_is_refused():
     server.stop()
 
 
-def the_proxy_of_the_environment():
+def test_the_proxy_of_the_environment():
     target = Gate()
     proxy, direct = Proxy(target), Gate()
 
@@ -245,7 +245,7 @@ def the_proxy_of_the_environment():
     drive(rows, env={"HTTP_PROXY": proxy.url(), "NO_PROXY": "0.0.0.0", "http_proxy": "", "no_proxy": ""})
 
 
-def the_authorities_of_the_environment():
+def test_the_authorities_of_the_environment():
     ca = Authority("company")
     pair = ca.issue("server")
     for env in ({"SSL_CERT_FILE": ca.crt}, {"SSL_CERT_DIR": "/nowhere:" + ca.folder, "SSL_CERT_FILE": "/nowhere"}):
@@ -253,7 +253,7 @@ def the_authorities_of_the_environment():
                              base={"tls_config": {"ca_file": w.ca.crt}})], env=env)
 
 
-def redirects():
+def test_redirects():
     def rows(_):
         target = Gate()
         first = Gate(answer=lambda r: (307, {"Location": target.url("127.0.0.1", r.path)}, b""))
@@ -270,7 +270,7 @@ def redirects():
     server.stop()
 
 
-def credentials_do_not_cross_hosts():
+def test_credentials_do_not_cross_hosts():
     w = World()
     secret = w.file("secret", "topsecret")
     configs = {
@@ -332,7 +332,7 @@ def verify_jwt(public, token, algorithm):
     return (json.loads(b64url(head)), json.loads(b64url(claims))) if code == 0 else (None, out + err)
 
 
-def oauth2():
+def test_oauth2():
     def rows(w):
         secret = w.file("oauth", "s3cr&t\n")
         rsa, public = os.path.join(w.folder, "rsa.key"), os.path.join(w.folder, "rsa.pub")
@@ -388,7 +388,7 @@ def oauth2():
     drive(rows)
 
 
-def what_changes_on_disk_is_used_by_the_next_notification():
+def test_what_changes_on_disk_is_used_by_the_next_notification():
     w = World()
     expected = {"password": "one", "token": "one", "header": "one"}
     files = {k: w.file(k, v) for k, v in expected.items()}
@@ -443,9 +443,3 @@ def what_changes_on_disk_is_used_by_the_next_notification():
     wait_for("a refused server", lambda: "receiver=old" in server.output() and "unknown authority" in server.output(), 15)
     assert not old.passed
     server.stop()
-
-
-if __name__ == "__main__":
-    main([credentials, tls, min_version_refuses_older_servers, http2_is_offered_unless_switched_off, proxies, a_no_proxy_entry_with_another_port_does_not_count,
-          a_proxy_that_has_not_the_configured_name_is_refused, the_proxy_of_the_environment, redirects, credentials_do_not_cross_hosts, oauth2,
-          what_changes_on_disk_is_used_by_the_next_notification, the_authorities_of_the_environment])

@@ -1,6 +1,9 @@
-"""What a node costs that has nothing to do.
-# build: release"""
+"""What a node costs that has nothing to do."""
+import pytest
+
 from harness import *
+
+pytestmark = pytest.mark.release
 
 QUIET = "route: {receiver: none}\nreceivers: [{name: none}]\n"
 
@@ -11,7 +14,7 @@ def status_of(server, *keys):
     return [int(found[key].split()[0]) for key in keys]
 
 
-def an_idle_node_is_small_and_sleeps():
+def test_an_idle_node_is_small_and_sleeps():
     server = Server(QUIET)
     time.sleep(1)  # what starting needed goes
     resident, anonymous = (kib / 1024 for kib in status_of(server, "VmRSS", "RssAnon"))
@@ -26,7 +29,3 @@ def an_idle_node_is_small_and_sleeps():
     before = wakeups()
     time.sleep(4)
     assert wakeups() - before <= 12, f"{wakeups() - before} wake-ups in 4 s"
-
-
-if __name__ == "__main__":
-    main([an_idle_node_is_small_and_sleeps])

@@ -1,6 +1,3 @@
-#!/usr/bin/env python3
-# build: release
-# long
 """deploy/Dockerfile is built by podman, and its images are run. No registry is asked: a fresh Debian stands in for debian:12-slim, and
 borrows this machine's certificate authorities and compiler cache. The layers are kept in build/systems."""
 import contextlib
@@ -8,11 +5,15 @@ import functools
 import shlex
 import ssl
 
+import pytest
+
 from deploy_test import IMAGE_BYTES_MAX
 from docs_test import blocks
 from harness import *
 from net_lib import Network, enter
 from systems_lib import APART, KEPT, System, fresh
+
+pytestmark = [pytest.mark.release, pytest.mark.long]
 
 NET = "10.213.24"
 BASE = "localhost/debian:12-slim"
@@ -23,6 +24,22 @@ SETTINGS = {
                        '[engine]\nruntime = "crun"\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\nlock_type = "file"\n'
                        '[network]\nnetwork_config_dir = "/run/networks"\n',
 }
+
+
+def in_private_namespaces(test):
+    """Runs the test in a second pytest process that has its own cgroup, PID and mount namespaces."""
+    @functools.wraps(test)
+    def wrapper():
+        if "TOCSIN_PRIVATE_NAMESPACES" in os.environ:
+            return test()
+        for program in ("podman", "podman-compose", "crun", "ccache"):
+            require_program(program)
+        if run([*APART, "true"])[0] != 0:
+            pytest.skip("cgroup namespaces need root")
+        code, out, err = run([*APART, sys.executable, "-m", "pytest", f"{__file__}::{test.__name__}"],
+                             env={"TOCSIN_PRIVATE_NAMESPACES": "1"}, timeout=3600)
+        assert code == 0 and "1 passed" in out, out + err
+    return wrapper
 
 
 def must(*argv, **how):
@@ -47,8 +64,6 @@ def compiler_cache():
 @functools.cache
 def builder():
     """Sets podman up; the arguments that build the Dockerfile."""
-    if "--inside" not in sys.argv or not all(map(shutil.which, ("podman", "podman-compose", "crun", "ccache"))):
-        raise Skip("needs root, podman, podman-compose, crun and ccache")
     debian = fresh("debian_12")
     for variable, text in SETTINGS.items():
         System("/run/").write(variable, text)
@@ -89,7 +104,8 @@ def container(tag, port, *options):
         net.close()
 
 
-def the_steps_of_the_dockerfile_make_a_small_image_that_runs():
+@in_private_namespaces
+def test_the_steps_of_the_dockerfile_make_a_small_image_that_runs():
     for tag, port, tool in ((image("tocsin"), 9093, "amtool"), (image("tocsin:prometheus", "--target=prometheus"), 9090, "promtool")):
         said = json.loads(podman("inspect", tag))[0]
         print(f"     {tag}: {said['Size'] / 1e6:.2f} MB")
@@ -100,7 +116,8 @@ def the_steps_of_the_dockerfile_make_a_small_image_that_runs():
                 assert "assets/main" in execute("sh", "-c", f"wget -q -O - localhost:{port}/")
 
 
-def the_compose_file_of_the_page_notifies_and_keeps_its_silences():
+@in_private_namespaces
+def test_the_compose_file_of_the_page_notifies_and_keeps_its_silences():
     image("tocsin")
     with contextlib.closing(Network(NET, 1)) as net:
         project, sink = System(scratch()), Sink(host=NET + ".1")
@@ -126,16 +143,10 @@ def the_compose_file_of_the_page_notifies_and_keeps_its_silences():
             podman("volume", "rm", "--force", "page_data")
 
 
-def an_image_without_a_shell_is_probed_and_its_debug_variant_has_one():
+@in_private_namespaces
+def test_an_image_without_a_shell_is_probed_and_its_debug_variant_has_one():
     with container(image("tocsin:bare", "--build-arg=TOOLS="), 9093) as execute:
         execute("tocsinctl", "check", "healthy", "--url=localhost:9093")
     assert sorted(os.listdir(podman("image", "mount", "tocsin:bare").strip() + "/bin")) == ["alertmanager", "amtool", "prometheus", "promtool"]
     with container(image("tocsin:debug", "--build-arg=TOOLS=", "--target=debug"), 9093) as execute:
         execute("sh", "-c", "grep -qF .debug_line /proc/1/exe")  # only of a process that lets itself be looked at
-
-
-if __name__ == "__main__":
-    if "--inside" not in sys.argv and run([*APART, "true"])[0] == 0:
-        os.execvp(APART[0], [*APART, sys.executable, *sys.argv, "--inside"])
-    main([the_steps_of_the_dockerfile_make_a_small_image_that_runs, the_compose_file_of_the_page_notifies_and_keeps_its_silences,
-          an_image_without_a_shell_is_probed_and_its_debug_variant_has_one])

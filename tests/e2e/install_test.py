@@ -1,16 +1,18 @@
-#!/usr/bin/env python3
-# build: release
 """What is shipped works where nothing of it was before: the package in a fresh Debian 12 and, with --long, in the other systems that it
 is for. With --dist FOLDER it is the package of that release."""
 import platform
 
+import pytest
+
 from harness import *
 from net_lib import bind, need_own_mounts, own_mounts
 from release_test import package
-from systems_lib import System, fresh, on_each_system
+from systems_lib import SUITES, System, fresh
+
+pytestmark = pytest.mark.release
 
 
-def two_users_build_on_one_machine():
+def test_two_users_build_on_one_machine():
     """./dev as it is, in a folder of each with a project that has nothing to compile."""
     need_own_mounts()
     tmp = scratch()
@@ -27,15 +29,13 @@ def two_users_build_on_one_machine():
         run(["chown", "-R", user, folder])
         done = subprocess.run(["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups", f"/tmp/{user}/dev", "build"],
                               preexec_fn=inside, env={"PATH": os.environ["PATH"]}, capture_output=True, text=True, timeout=300)
-        if "only root can install" in done.stderr:
-            raise Skip(done.stderr.strip())
         assert done.returncode == 0, done.stderr
 
 
-def a_machine_with_only_a_public_address_is_told_the_flags_that_help():
+def test_a_machine_with_only_a_public_address_is_told_the_flags_that_help():
     network = 'ip link add eth0 up type veth && ip link set veth0 up && ip address add 11.0.0.1/24 dev eth0 && exec "$@"'
     if run(["unshare", "--net", "sh", "-c", network, "sh", "true"])[0] != 0:
-        raise Skip("no network namespaces here")
+        pytest.skip("no network namespaces here")
     argv = ["unshare", "--net", "sh", "-c", network, "sh", TOCSIN, f"--config.file={ROOT}/config/alertmanager.yml", "--storage.path=" + scratch()]
     code, _, said = run(argv)
     for flag, value in (("--cluster.listen-address=", ""), ("--cluster.advertise-address=", "11.0.0.1:9094")):
@@ -45,7 +45,8 @@ def a_machine_with_only_a_public_address_is_told_the_flags_that_help():
         server.kill()
 
 
-def the_package_installs_and_leaves(name):
+@pytest.mark.parametrize("name", [pytest.param(s, marks=[] if s == "debian_12" else pytest.mark.long) for s in SUITES])
+def test_the_package_installs_and_leaves(name):
     system = fresh(name).copy()
     shutil.copy(package(), system.root + "/tocsin.deb")
     system.update()
@@ -65,7 +66,8 @@ def the_package_installs_and_leaves(name):
     assert left == "/tocsin.deb\n", left
 
 
-def notifications_go_out_by_the_libcurl_of_debian_13():
+@pytest.mark.long
+def test_notifications_go_out_by_the_libcurl_of_debian_13():
     """As for who builds it there: that system's loader takes its own libraries first."""
     root, folder = fresh("debian_13", "libcurl3t64-gnutls").root, scratch()
     libraries = f"{root}/usr/lib/{platform.machine()}-linux-gnu"
@@ -73,11 +75,6 @@ def notifications_go_out_by_the_libcurl_of_debian_13():
         f.write(f'#!/bin/sh\nexec "{libraries}"/ld-linux* --library-path "{libraries}" "{os.path.abspath(TOCSIN)}" "$@"\n')
     os.chmod(f.name, 0o755)
     for test in ("http_config_test.py", "email_test.py"):
-        code, out, err = run([sys.executable, os.path.join(ROOT, "tests", "e2e", test), "--bin", folder], timeout=900)
+        code, out, err = run([sys.executable, "-m", "pytest", os.path.join(ROOT, "tests", "e2e", test)],
+                             env={"TOCSIN_BIN": folder}, timeout=900)
         assert code == 0, [line[:200] for line in out.splitlines() if line.startswith("FAIL")] or err
-
-
-if __name__ == "__main__":
-    on_debian_12, *on_others = on_each_system(the_package_installs_and_leaves)
-    main([two_users_build_on_one_machine, a_machine_with_only_a_public_address_is_told_the_flags_that_help, on_debian_12]
-         + ([*on_others, notifications_go_out_by_the_libcurl_of_debian_13] if OPT.long or OPT.only else []))

@@ -4,6 +4,8 @@ import re
 import resource
 import struct
 
+import pytest
+
 from harness import *
 
 CONFIG = """
@@ -42,7 +44,7 @@ def read_answer(connection):
 
 # ---- shutdown ----
 
-def sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0():
+def test_sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0():
     server = Server(QUIET)
     kept = post_silence(server.port, silence({"alertname": "Kept"}))
     body = json.dumps([alert("Late")]).encode()
@@ -71,7 +73,7 @@ def sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0():
     assert [a["labels"]["alertname"] for a in get_json(again.port, "/api/v2/alerts")] == ["Late"]
 
 
-def an_attempt_in_flight_at_sigterm_is_finished_and_remembered():
+def test_an_attempt_in_flight_at_sigterm_is_finished_and_remembered():
     sink = Sink(delay=1.5)
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Slow"))
@@ -84,7 +86,7 @@ def an_attempt_in_flight_at_sigterm_is_finished_and_remembered():
     assert names.count("Slow") == 1, names
 
 
-def an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
+def test_an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
     sink = Sink(delay=60)
     server = Server(CONFIG % sink.url, extra=["--config.auto-reload", "--config.auto-reload-interval=1s", f"--storage.tsdb.path={scratch()}"])
     post_alerts(server.port, alert("Hangs"))
@@ -98,7 +100,7 @@ def an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most():
     assert 4 < took < 9, f"{took:.1f} s"
 
 
-def a_second_sigterm_ends_it_at_once():
+def test_a_second_sigterm_ends_it_at_once():
     sink = Sink(delay=60)
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("Hangs"))
@@ -117,7 +119,7 @@ def config_in_force(server):
     return get_json(server.port, "/api/v2/status")["config"]["original"]
 
 
-def sighup_reloads():
+def test_sighup_reloads():
     server = Server(QUIET)
     before = samples(server.port)["alertmanager_config_hash"]
     write(server.config_path, OTHER)
@@ -127,7 +129,7 @@ def sighup_reloads():
     assert samples(server.port)["alertmanager_config_hash"] != before
 
 
-def a_bad_reload_keeps_the_old_configuration_and_says_so():
+def test_a_bad_reload_keeps_the_old_configuration_and_says_so():
     server = Server(QUIET)
     before = samples(server.port)
     assert before["alertmanager_config_last_reload_successful"] == 1
@@ -160,7 +162,7 @@ def a_bad_reload_keeps_the_old_configuration_and_says_so():
     assert call(server.port, "GET", "/-/reload")[0] == 405
 
 
-def certificates_that_cannot_be_used_are_refused_while_the_old_configuration_stands():
+def test_certificates_that_cannot_be_used_are_refused_while_the_old_configuration_stands():
     server = Server(QUIET, extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"])
     hook = "route: {receiver: r}\nreceivers: [{name: r, webhook_configs: [{url: 'http://x/', http_config: {tls_config: %s}}]}]\n"
     client = "url: 'http://127.0.0.1:1/', tls_config: %s"
@@ -179,7 +181,7 @@ def certificates_that_cannot_be_used_are_refused_while_the_old_configuration_sta
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-def what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
+def test_what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
     """A query log that cannot be opened leaves the old one as it is; far ends are named."""
     folder = scratch()
     data, log = [f"--storage.path={folder}/alerts", f"--storage.tsdb.path={folder}/metrics"], f"{folder}/q.log"
@@ -205,7 +207,7 @@ def what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check():
     wait_for("the query log goes on", lambda: "vector(7)" in open(log, encoding="utf-8").read())
 
 
-def a_part_of_the_disk_bounds_the_store():
+def test_a_part_of_the_disk_bounds_the_store():
     folder = scratch()
     disk = os.statvfs(folder)
     server = Server("storage: {tsdb: {retention: {percentage: 12.5}}}\n", extra=[f"--storage.tsdb.path={folder}/data"])
@@ -216,33 +218,33 @@ def a_part_of_the_disk_bounds_the_store():
     assert found["prometheus_tsdb_retention_limit_seconds"] == 0 and found["prometheus_tsdb_retention_limit_percentage"] == 12.5
 
 
-def the_15_days_are_the_default_of_the_flags_only():
+def test_the_15_days_are_the_default_of_the_flags_only():
     for retention, flags, days in (("null", [], 15), ("{time: 0s}", [], 0), ("null", ["--storage.tsdb.retention.size=-1B"], 0)):
         server = Server(f"storage: {{tsdb: {{retention: {retention}}}}}\n", extra=[f"--storage.tsdb.path={scratch()}", *flags])
         assert samples(server.port)["prometheus_tsdb_retention_limit_seconds"] == days * 86400, (retention, flags)
 
 
-def the_flags_are_shown_as_they_count():
+def test_the_flags_are_shown_as_they_count():
     server = Server("storage: {tsdb: {retention: {time: 20h}}}\n", extra=[f"--storage.tsdb.path={scratch()}", "--storage.tsdb.retention.time=1y"])
     shown = get_json(server.port, "/api/v1/status/flags")["data"]
     assert [shown[name] for name in ("storage.tsdb.retention.time", "storage.tsdb.max-block-duration", "web.route-prefix")] == ["20h", "2h", "/"], shown
 
 
-def flags_do_what_they_say_that_they_do():
+def test_flags_do_what_they_say_that_they_do():
     server = Server("scrape_configs: []\n", extra=[f"--storage.tsdb.path={scratch()}", "--enable-feature=native-histograms",
                                                   "--distributor.ha-tracker.enable-for-all-users"])
     assert get_json(server.port, "/api/v1/status/flags")["data"]["distributor.ha-tracker.enable"] == "true"
     assert "set scrape_native_histograms" in server.output(), server.output()
 
 
-def features_of_prometheus_take_effect_and_unknown_ones_are_warned_of():
+def test_features_of_prometheus_take_effect_and_unknown_ones_are_warned_of():
     server = Server("scrape_configs: [{job_name: a}]\n" + QUIET,
                     extra=["--enable-feature=extra-scrape-metrics,one-of-next-year", f"--storage.tsdb.path={scratch()}"])
     assert "extra_scrape_metrics: true" in get_json(server.port, "/api/v1/status/config")["data"]["yaml"]
     assert 'level=WARN' in server.output() and "option=one-of-next-year" in server.output(), server.output()
 
 
-def with_auto_reload_a_changed_file_is_read():
+def test_with_auto_reload_a_changed_file_is_read():
     folder = scratch()
     rules, template = os.path.join(folder, "rules.yml"), os.path.join(folder, "t.tmpl")
     group = "groups: [{name: %s, rules: [{record: a, expr: '1'}]}]\n"
@@ -264,7 +266,7 @@ def with_auto_reload_a_changed_file_is_read():
         assert loaded() == 4, server.output()
 
 
-def a_retention_section_without_a_bound_keeps_everything():
+def test_a_retention_section_without_a_bound_keeps_everything():
     server = Server("storage: {tsdb: {retention: {time: 0}}}\n", extra=["--web.enable-lifecycle", f"--storage.tsdb.path={scratch()}"])
     days = lambda: samples(server.port)["prometheus_tsdb_retention_limit_seconds"] / 86400
     assert days() == 0
@@ -274,7 +276,7 @@ def a_retention_section_without_a_bound_keeps_everything():
         assert days() == want, section
 
 
-def a_reload_does_not_wait_for_the_maintenance_of_the_store():
+def test_a_reload_does_not_wait_for_the_maintenance_of_the_store():
     """A pipe in the place of a block's file holds the maintenance as a long compaction would."""
     data = scratch()
     server = Server("{}\n", extra=["--web.enable-lifecycle", f"--storage.tsdb.path={data}", "--storage.tsdb.block-reload-interval=1s"])
@@ -289,7 +291,7 @@ def a_reload_does_not_wait_for_the_maintenance_of_the_store():
     os.close(held)
 
 
-def auto_reload_misses_no_change_during_the_start_and_tries_again_what_failed():
+def test_auto_reload_misses_no_change_during_the_start_and_tries_again_what_failed():
     """The start is held where it reads the web configuration, a pipe, as a long log would hold it."""
     folder = scratch()
     web, jobs = folder + "/web.yml", folder + "/jobs.yml"
@@ -307,7 +309,7 @@ def auto_reload_misses_no_change_during_the_start_and_tries_again_what_failed():
     wait_for("the job", lambda: get_json(server.port, "/api/v1/scrape_pools")["data"]["scrapePools"] == ["mended"])
 
 
-def an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_before_its_own():
+def test_an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_before_its_own():
     sink, silent, rules = Sink(), socket.create_server(("127.0.0.1", 0)), scratch() + "/rules.yml"
     write(rules, "groups: [{name: g, interval: 100ms, rules: [{alert: A, expr: vector(1)}]}]\n")
     config = f"rule_files: [{rules}]\nalerting: {{alertmanagers: [%s]}}\n"
@@ -323,7 +325,7 @@ def an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_before_i
     assert server.stop() == 0, server.output()[-800:]
 
 
-def a_storm_of_reloads_ends_in_the_last_file():
+def test_a_storm_of_reloads_ends_in_the_last_file():
     server = Server(QUIET)
     for i in range(30):
         write(server.config_path, OTHER if i % 2 else QUIET)
@@ -336,7 +338,7 @@ def a_storm_of_reloads_ends_in_the_last_file():
 
 # ---- clients and listeners ----
 
-def a_client_that_hangs_up_in_mid_answer_does_not_end_the_process():
+def test_a_client_that_hangs_up_in_mid_answer_does_not_end_the_process():
     server = Server(QUIET)
     post_alerts(server.port, *[alert(f"A{i}", annotations={"text": "x" * 2000}) for i in range(500)])
     for i in range(40):
@@ -351,7 +353,7 @@ def a_client_that_hangs_up_in_mid_answer_does_not_end_the_process():
     assert server.stop() == 0
 
 
-def the_service_manager_hears_ready_and_stopping():
+def test_the_service_manager_hears_ready_and_stopping():
     path = os.path.join(scratch(), "notify")
     manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     manager.bind(path)
@@ -363,7 +365,7 @@ def the_service_manager_hears_ready_and_stopping():
     assert server.p.wait(20) == 0
 
 
-def inherited_listeners_are_served():
+def test_inherited_listeners_are_served():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     first, second = socket.create_server(("127.0.0.1", 0)), socket.create_server(("127.0.0.1", 0))
@@ -383,7 +385,7 @@ def inherited_listeners_are_served():
     assert process.stop() == 0
 
 
-def without_inherited_listeners_the_flag_is_an_error():
+def test_without_inherited_listeners_the_flag_is_an_error():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     code, _, err = run([TOCSIN, f"--config.file={config}", f"--storage.path={scratch()}", "--cluster.listen-address=",
@@ -406,7 +408,7 @@ def listening(addresses):
     return process, wait_for("the log says the addresses", logged)
 
 
-def port_0_is_logged_as_the_real_address():
+def test_port_0_is_logged_as_the_real_address():
     process, (address,) = listening(["127.0.0.1:0"])
     host, _, port = address.rpartition(":")
     assert host == "127.0.0.1" and 0 < int(port) < 65536, address
@@ -419,10 +421,10 @@ def need_ipv6():
         with socket.socket(socket.AF_INET6) as s:
             s.bind(("::1", 0))
     except OSError as e:
-        raise Skip(f"no IPv6 loopback ({e})") from e
+        pytest.skip(f"no IPv6 loopback ({e})")
 
 
-def ipv6_and_both_families_are_served():
+def test_ipv6_and_both_families_are_served():
     need_ipv6()
     _, (six, both) = listening(["[::1]:0", ":0"])
     host, _, port = six.rpartition(":")
@@ -441,7 +443,7 @@ def ipv6_and_both_families_are_served():
             assert call(port, "GET", "/-/healthy", host=host)[0] == 200, (every, host)
 
 
-def the_mesh_is_reached_by_both_families():
+def test_the_mesh_is_reached_by_both_families():
     need_ipv6()
     for every in (":%d", "0.0.0.0:%d", "[::]:%d", "somename:%d"):
         port = free_port()
@@ -450,7 +452,7 @@ def the_mesh_is_reached_by_both_families():
             socket.create_connection((host, port), timeout=5).close()
 
 
-def json_log_lines_are_json():
+def test_json_log_lines_are_json():
     server = Server(QUIET, extra=["--log.format=json", "--log.level=debug"])
     assert server.stop() == 0
     lines = [json.loads(l) for l in server.output().splitlines()]
@@ -483,7 +485,7 @@ silences_query_duration_seconds_bucket
 PROCESS = ("cpu_seconds_total", "open_fds", "max_fds", "resident_memory_bytes", "virtual_memory_bytes", "start_time_seconds")
 
 
-def every_metric_of_upstream_is_there_and_the_process_ones_are_true():
+def test_every_metric_of_upstream_is_there_and_the_process_ones_are_true():
     sink = Sink()
     server = Server(CONFIG % sink.url)
     post_alerts(server.port, alert("One"))
@@ -510,7 +512,7 @@ def every_metric_of_upstream_is_there_and_the_process_ones_are_true():
 
 # ---- prefixes, limits, flags ----
 
-def prefixes_and_external_url_lead_to_each_other():
+def test_prefixes_and_external_url_lead_to_each_other():
     def location(port, path):
         status, headers, _ = call(port, "GET", path)
         return status, headers.get("location")
@@ -544,7 +546,7 @@ def prefixes_and_external_url_lead_to_each_other():
     wait_for("ready", lambda: call(port, "GET", "/-/ready")[0] == 200)
 
 
-def the_external_url_reaches_the_notification():
+def test_the_external_url_reaches_the_notification():
     sink = Sink()
     server = Server(CONFIG % sink.url, extra=["--web.external-url=http://am.example:9999/x/", "--web.route-prefix=/"])
     post_alerts(server.port, alert("A"))
@@ -556,7 +558,7 @@ def the_external_url_reaches_the_notification():
     assert sink.bodies()[1]["externalURL"] == f"http://{socket.gethostname()}:{other.port}", sink.bodies()[1]["externalURL"]
 
 
-def gets_beyond_the_limit_are_refused_in_upstreams_words():
+def test_gets_beyond_the_limit_are_refused_in_upstreams_words():
     server = Server(QUIET, extra=["--web.get-concurrency=1"])
     post_alerts(server.port, *[alert(f"A{i}") for i in range(300)])
     refusals, stop = [], threading.Event()
@@ -579,7 +581,7 @@ def gets_beyond_the_limit_are_refused_in_upstreams_words():
     assert call(server.port, "GET", "/-/healthy")[0] == 200
 
 
-def a_burst_of_clients_that_half_close_is_answered_without_exception():
+def test_a_burst_of_clients_that_half_close_is_answered_without_exception():
     server = Server(QUIET)
     body = json.dumps([alert("A")])
     requests = [f"GET /api/v2/alerts HTTP/1.1\r\nHost: x\r\n{close}\r\n" for close in ("", "Connection: close\r\n")]
@@ -607,7 +609,7 @@ def a_burst_of_clients_that_half_close_is_answered_without_exception():
     assert len(answers) == 400 and set(answers) == {b"HTTP/1.1 200 OK"}, {a: answers.count(a) for a in set(answers)}
 
 
-def paths_are_cleaned_as_upstream_does():
+def test_paths_are_cleaned_as_upstream_does():
     server = Server(QUIET)
     assert call(server.port, "GET", "/api/v2/alerts/")[0] == 200
     for dirty, clean in (("//metrics", "/metrics"), ("/api/v2/../v2/status?a=b", "/api/v2/status?a=b"), ("/./-//ready", "/-/ready"),
@@ -616,7 +618,7 @@ def paths_are_cleaned_as_upstream_does():
         assert (status, headers.get("location")) == (307, clean), (dirty, status, headers)
 
 
-def metrics_are_compressed_for_who_asks():
+def test_metrics_are_compressed_for_who_asks():
     server = Server(QUIET)
     status, headers, body = call(server.port, "GET", "/metrics", headers={"Accept-Encoding": "gzip"})
     text = gzip.decompress(body)
@@ -625,7 +627,7 @@ def metrics_are_compressed_for_who_asks():
     assert "content-encoding" not in call(server.port, "GET", "/metrics")[1]
 
 
-def the_query_log_has_a_client_of_ipv6_without_brackets():
+def test_the_query_log_has_a_client_of_ipv6_without_brackets():
     need_ipv6()
     log, port = scratch() + "/queries", free_port()
     Server(QUIET + f"global: {{query_log_file: {log}}}\n", extra=[f"--storage.tsdb.path={scratch()}", f"--web.listen-address=[::1]:{port}"])
@@ -634,18 +636,18 @@ def the_query_log_has_a_client_of_ipv6_without_brackets():
     assert line["httpRequest"]["clientIP"] == "::1", line
 
 
-def the_longest_timeout_does_not_overflow():
+def test_the_longest_timeout_does_not_overflow():
     assert Server(QUIET, extra=["--web.timeout=2562047h47m16.854775807s"]).stop() == 0
 
 
-def every_unknown_feature_counts():
+def test_every_unknown_feature_counts():
     folder = scratch()
     write(f"{folder}/c.yml", QUIET)
     code, _, err = run([os.path.abspath(TOCSIN), "--config.check", "--config.file=c.yml", "--enable-feature=clasic-mode,"], cwd=folder)
     assert code == 1 and "unknown option 'clasic-mode'" in err, (code, err)
 
 
-def a_request_that_takes_too_long_is_answered_503():
+def test_a_request_that_takes_too_long_is_answered_503():
     server = Server(QUIET, extra=["--web.timeout=300ms"])
     os.unlink(server.config_path)
     os.mkfifo(server.config_path)  # a reload now waits until somebody writes
@@ -660,7 +662,7 @@ def a_request_that_takes_too_long_is_answered_503():
     wait_for("the reload ends", lambda: "receiver: other" in config_in_force(server))
 
 
-def wrong_flags_exit_1_in_kingpins_words():
+def test_wrong_flags_exit_1_in_kingpins_words():
     config = os.path.join(scratch(), "config.yml")
     write(config, QUIET)
     for flags, text in (
@@ -689,7 +691,7 @@ def wrong_flags_exit_1_in_kingpins_words():
         assert code == 1 and text in err and "level=ERROR" in err, (flags, code, err)
 
 
-def files_of_arguments_are_read_as_kingpin_reads_them():
+def test_files_of_arguments_are_read_as_kingpin_reads_them():
     folder = scratch()
     write(folder + "/alertmanager.yml", QUIET)
     write(folder + "/outer", "# Windows wrote this\r\n \t\r\n--config.check\r\n@inner\r\n")
@@ -702,7 +704,7 @@ def files_of_arguments_are_read_as_kingpin_reads_them():
         assert code == 1 and text in err, (words, err)
 
 
-def config_check_says_what_would_run():
+def test_config_check_says_what_would_run():
     folder = scratch()
     good, bad = os.path.join(folder, "good.yml"), os.path.join(folder, "bad.yml")
     write(good, QUIET)
@@ -718,7 +720,7 @@ def config_check_says_what_would_run():
             assert code == 1 and "level=ERROR" in err, (flag, path, err)
 
 
-def config_check_names_what_another_user_left():
+def test_config_check_names_what_another_user_left():
     folder, program = scratch(), os.path.join(scratch(), "tocsin")
     if os.getuid() != 0:
         return  # root alone can be somebody else
@@ -738,7 +740,7 @@ def config_check_names_what_another_user_left():
         assert checked.returncode == 1 and f"open {left}: permission denied" in checked.stderr, (name, checked)
 
 
-def what_another_user_left_keeps_out_no_silence_and_still_a_second_process():
+def test_what_another_user_left_keeps_out_no_silence_and_still_a_second_process():
     if os.getuid() != 0:
         return  # root alone can be somebody else
     first, program = Server(QUIET, preexec=lambda: os.umask(0o022)), shutil.copy(TOCSIN, scratch())
@@ -755,7 +757,7 @@ def what_another_user_left_keeps_out_no_silence_and_still_a_second_process():
     assert call(third.port, "POST", "/api/v2/silences", silence)[0] == 200 and len(get_json(third.port, "/api/v2/silences")) == 2
 
 
-def closed_standard_files_and_stray_signals_do_no_harm():
+def test_closed_standard_files_and_stray_signals_do_no_harm():
     server = Server(QUIET, preexec=lambda: os.closerange(0, 3))
     assert [os.readlink(f"/proc/{server.pid}/fd/{fd}") for fd in range(3)] == ["/dev/null"] * 3
     for signo in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGXFSZ, signal.SIGRTMAX):
@@ -763,7 +765,7 @@ def closed_standard_files_and_stray_signals_do_no_harm():
     assert server.stop() == 0
 
 
-def with_too_few_files_the_start_ends_and_says_so():
+def test_with_too_few_files_the_start_ends_and_says_so():
     server = Server(QUIET)
     needed = len(os.listdir(f"/proc/{server.pid}/fd"))
     for limit in (8, needed):
@@ -771,7 +773,7 @@ def with_too_few_files_the_start_ends_and_says_so():
         assert server.p.wait(20) == 1 and "too many open files" in server.output(), (limit, server.output())
 
 
-def secrets_of_all_sections_are_tried_when_the_file_is_loaded():
+def test_secrets_of_all_sections_are_tried_when_the_file_is_loaded():
     folder = scratch()
     write(f"{folder}/token", "t")
     write(f"{folder}/jobs.yml", "scrape_configs: [{job_name: far, tls_config: {ca_file: lost}}]")
@@ -791,7 +793,7 @@ remote_write: [{url: "http://127.0.0.1:1", http_headers: {a: {files: [lost]}}}]
     assert code == 0 and f"password_file: open {folder}/lost" in err, err
 
 
-def what_cannot_work_ends_start_and_check_alike_in_one_line():
+def test_what_cannot_work_ends_start_and_check_alike_in_one_line():
     folder = scratch()
     os.symlink("nowhere/x", f"{folder}/link")
     write(f"{folder}/c.yml", QUIET + "scrape_configs: []\n")
@@ -805,7 +807,7 @@ def what_cannot_work_ends_start_and_check_alike_in_one_line():
             assert code == 1 and err.count("level=ERROR") == 1 and text in err and "opening storage" not in err, (flags, mode, err)
 
 
-def roles_try_their_folder_at_the_start_and_log_as_thanos():
+def test_roles_try_their_folder_at_the_start_and_log_as_thanos():
     folder = scratch()
     for role in ("compact", "store"):
         code, _, err = run([TOCSIN, role, f"--data-dir={TOCSIN}", "--http-address=127.0.0.1:0",
@@ -813,12 +815,12 @@ def roles_try_their_folder_at_the_start_and_log_as_thanos():
         assert code == 1 and re.search(r"^ts=\S+Z caller=\S+ level=error msg=.*cannot be written", err, re.M), (role, code, err)
 
 
-def the_metric_of_the_build_names_the_commit():
+def test_the_metric_of_the_build_names_the_commit():
     commit = re.search(r"revision: (.*)\)", run([TOCSIN, "--version"])[1])[1]
     assert any(name.startswith("tocsin_build_info") and f'revision="{commit}"' in name for name in samples(Server(QUIET).port))
 
 
-def metrics_are_asked_for_safely_while_a_start_fails():
+def test_metrics_are_asked_for_safely_while_a_start_fails():
     first = Server(QUIET)
 
     def ask(server):
@@ -838,7 +840,7 @@ def metrics_are_asked_for_safely_while_a_start_fails():
         assert server.p.wait() == 1 and all("level=" in line for line in server.output().splitlines()), server.output()[:3000]
 
 
-def a_taken_port_is_an_error_at_start():
+def test_a_taken_port_is_an_error_at_start():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         server = Server(QUIET, port=port, wait=False)
@@ -846,7 +848,7 @@ def a_taken_port_is_an_error_at_start():
         assert f"listen tcp 127.0.0.1:{port}: bind: address already in use" in server.output(), server.output()
 
 
-def config_check_fails_where_a_start_or_a_notification_would_and_only_there():
+def test_config_check_fails_where_a_start_or_a_notification_would_and_only_there():
     folder = scratch()
 
     def check(more, *flags):
@@ -866,46 +868,10 @@ def config_check_fails_where_a_start_or_a_notification_would_and_only_there():
     assert code == 1 and "not a directory" in err, err
 
 
-def a_reload_counts_the_receivers_in_use_and_names_the_half_that_would_go():
+def test_a_reload_counts_the_receivers_in_use_and_names_the_half_that_would_go():
     server = Server(QUIET)
     write(server.config_path, "route: {receiver: b}\nreceivers: [{name: a}, {name: b}]\n")
     assert call(server.port, "POST", "/-/reload")[0] == 200
     assert samples(server.port)["alertmanager_receivers"] == 1
     write(server.config_path, "scrape_configs: []\n")
     assert b"would remove the alert half" in call(server.port, "POST", "/-/reload")[2]
-
-
-if __name__ == "__main__":
-    main([sigterm_closes_listeners_answers_what_runs_writes_snapshots_and_exits_0,
-          an_attempt_in_flight_at_sigterm_is_finished_and_remembered,
-          an_attempt_that_does_not_end_holds_the_exit_for_5_s_at_most, a_second_sigterm_ends_it_at_once, sighup_reloads,
-          a_bad_reload_keeps_the_old_configuration_and_says_so,
-          certificates_that_cannot_be_used_are_refused_while_the_old_configuration_stands,
-          what_a_start_would_fail_on_is_refused_by_a_reload_and_a_check,
-          a_part_of_the_disk_bounds_the_store, with_auto_reload_a_changed_file_is_read,
-          the_15_days_are_the_default_of_the_flags_only,
-          the_flags_are_shown_as_they_count,
-          flags_do_what_they_say_that_they_do,
-          features_of_prometheus_take_effect_and_unknown_ones_are_warned_of,
-          a_retention_section_without_a_bound_keeps_everything,
-          a_reload_does_not_wait_for_the_maintenance_of_the_store,
-          auto_reload_misses_no_change_during_the_start_and_tries_again_what_failed,
-          an_alertmanager_never_gets_the_credentials_of_a_section_that_is_put_before_its_own,
-          a_storm_of_reloads_ends_in_the_last_file,
-          a_client_that_hangs_up_in_mid_answer_does_not_end_the_process, the_service_manager_hears_ready_and_stopping,
-          inherited_listeners_are_served, without_inherited_listeners_the_flag_is_an_error,
-          port_0_is_logged_as_the_real_address, ipv6_and_both_families_are_served, the_mesh_is_reached_by_both_families, json_log_lines_are_json,
-          every_metric_of_upstream_is_there_and_the_process_ones_are_true, prefixes_and_external_url_lead_to_each_other,
-          the_external_url_reaches_the_notification, gets_beyond_the_limit_are_refused_in_upstreams_words,
-          a_burst_of_clients_that_half_close_is_answered_without_exception, paths_are_cleaned_as_upstream_does,
-          metrics_are_compressed_for_who_asks, a_request_that_takes_too_long_is_answered_503, wrong_flags_exit_1_in_kingpins_words,
-          files_of_arguments_are_read_as_kingpin_reads_them,
-          config_check_says_what_would_run, config_check_names_what_another_user_left, a_taken_port_is_an_error_at_start,
-          config_check_fails_where_a_start_or_a_notification_would_and_only_there,
-          what_another_user_left_keeps_out_no_silence_and_still_a_second_process, closed_standard_files_and_stray_signals_do_no_harm,
-          with_too_few_files_the_start_ends_and_says_so, secrets_of_all_sections_are_tried_when_the_file_is_loaded,
-          what_cannot_work_ends_start_and_check_alike_in_one_line, roles_try_their_folder_at_the_start_and_log_as_thanos,
-          the_query_log_has_a_client_of_ipv6_without_brackets, the_longest_timeout_does_not_overflow, every_unknown_feature_counts,
-          metrics_are_asked_for_safely_while_a_start_fails,
-          the_metric_of_the_build_names_the_commit,
-          a_reload_counts_the_receivers_in_use_and_names_the_half_that_would_go])

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The four Thanos manifests of a guide to high availability, as processes on a bucket that speaks S3: two servers with their sidecars, two store gateways, two
 queriers, a compactor. A week passes (without --long: 56 hours), two hours at a time. A sidecar is lost, the bucket is away, the compactor is killed 50 times
 (8) at work. Every answer is whole or says that it is not, and in the end every block can be read and no sample is missing.
@@ -12,12 +11,12 @@ import time
 import urllib.parse
 
 from compact_test import HOUR, dump, metas
-from harness import OPT, TOCSIN, Process, call, free_port, get_json, main, run, samples, scratch, wait_for
+from harness import LONG_RUN, TOCSIN, Process, call, free_port, get_json, run, samples, scratch, wait_for
 from net_lib import Resolver, bind, need_own_mounts, own_mounts
 from s3_server import S3
 from tsdb_lib import write_request
 
-HOURS, KILLS = (7 * 24, 50) if OPT.long else (56, 8)
+HOURS, KILLS = (7 * 24, 50) if LONG_RUN else (56, 8)
 STEP, SERIES, BLOCK = 300, 3, 2 * HOUR
 BUCKET, PORTS = "--objstore.config-file=/etc/thanos/objstore.yml", "--http-address=0.0.0.0:10902 --grpc-address=0.0.0.0:10901"
 GUIDE = {
@@ -69,7 +68,7 @@ class DeadlyS3(S3):
 
     def __init__(self):
         super().__init__()
-        self.chance, self.victim, self.kills = random.Random(None if OPT.long else 1), None, 0
+        self.chance, self.victim, self.kills = random.Random(None if LONG_RUN else 1), None, 0
 
     def serve(self, request, body):
         at_work = request.command in ("PUT", "DELETE") or (request.command == "GET" and request.path.endswith("/index"))
@@ -153,7 +152,7 @@ class World:
             self.settle()
 
 
-def nothing_is_lost_and_no_answer_is_wrong_unsaid():
+def test_nothing_is_lost_and_no_answer_is_wrong_unsaid():
     need_own_mounts()
     w = World()
     w.pass_hours(12)
@@ -187,11 +186,7 @@ def nothing_is_lost_and_no_answer_is_wrong_unsaid():
         {f'{{__name__="m", n="{n}"}} {v} {t}000' for n in range(SERIES) for t, v in points(n, w.start, end)}
 
     coarse = [m for m, _ in metas(w.s3.bucket()) if m["thanos"]["downsample"]["resolution"]]
-    assert coarse or not OPT.long
+    assert coarse or not LONG_RUN
     w.deploy(w.stores, "store", 10902)
     path = f"/api/v1/query?query=sum(sum_over_time(m[{HOURS}h]))&time={end - 0.001}&max_source_resolution=5m&partial_response=false&dedup=false"
     wait_for("the same sum of downsampled blocks", lambda: get_json(w.queriers[0].ports[9090], path) == get_json(w.queriers[0].ports[9090], path.replace("=5m", "=0")))
-
-
-if __name__ == "__main__":
-    main([nothing_is_lost_and_no_answer_is_wrong_unsaid])

@@ -1,25 +1,25 @@
-#!/usr/bin/env python3
-# long
 """Against a real S3 server, if `minio` is on the PATH: over TLS and without, with each kind of encryption, blocks go up in parts, are compacted, and are read."""
 import base64
 import json
 import os
 import random
-import shutil
+
+import pytest
 
 from cloud_buckets_test import compact, flag
 from compact_test import HOUR, START, metas
 from global_view_test import ask, certificate, querier_of, role
-from harness import TOCSINCTL, Process, Skip, free_port, main, run, scratch, wait_for
+from harness import TOCSINCTL, Process, free_port, require_program, run, scratch, wait_for
 from shipping_test import make_data, server
+
+pytestmark = pytest.mark.long
 
 USER, PASSWORD, REGION = "tocsin", "a+secret/of=some-length", "eu-north-9"
 
 
 class Minio(Process):
     def __init__(self, tls):
-        if not shutil.which("minio"):
-            raise Skip("no minio here")
+        require_program("minio")
         certs, address = certificate() if tls else scratch(), f"127.0.0.1:{free_port()}"
         self.url = f"http{'s' * tls}://{address}/metrics"
         self.config = {"bucket": "metrics", "endpoint": address, "access_key": USER, "secret_key": PASSWORD, "insecure": not tls, "part_size": 5 << 20}
@@ -52,24 +52,20 @@ def there_and_back(tls, **more):
     assert code == 1 and "SignatureDoesNotMatch" in said, said
 
 
-def plain_with_the_region_found():
+def test_plain_with_the_region_found():
     there_and_back(False, put_user_metadata={"team": "a  b"})
 
 
-def with_the_servers_key_and_old_lists():
+def test_with_the_servers_key_and_old_lists():
     there_and_back(True, sse_config={"type": "SSE-S3"}, list_objects_version="v1")
 
 
-def with_a_key_of_kms():
+def test_with_a_key_of_kms():
     there_and_back(True, sse_config={"type": "SSE-KMS", "kms_key_id": "key", "kms_encryption_context": {"a": "b"}})
 
 
-def with_our_own_key():
+def test_with_our_own_key():
     key = os.path.join(scratch(), "key")
     with open(key, "wb") as f:
         f.write(bytes(range(32)))
     there_and_back(True, sse_config={"type": "SSE-C", "encryption_key": key})
-
-
-if __name__ == "__main__":
-    main([plain_with_the_region_found, with_the_servers_key_and_old_lists, with_a_key_of_kms, with_our_own_key])

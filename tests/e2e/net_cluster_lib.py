@@ -1,5 +1,4 @@
 """A cluster whose members have machines of their own: network namespaces (net_lib.py), so that their network can be cut."""
-import shutil
 
 from cluster_lib import *
 from net_lib import Network, bind, enter, own_mounts
@@ -48,8 +47,7 @@ class NetNode(Node):
 
 class NetCluster(Cluster):
     def __init__(self, count, start=True, receiver=Sink, interval="10s"):
-        if not shutil.which("nft"):
-            raise Skip("no nft")
+        require_program("nft")
         self.net, self.peer_timeout = Network(NET, count), 5
         self.sink = receiver(host=f"{NET}.1")
         self.config = CONFIG.format(url=self.sink.url, wait="1s", interval=interval)

@@ -1,15 +1,16 @@
 """Machines of a test: network namespaces behind one bridge, children that start inside of one, a name server that answers what the
-test wants, a disk that can be filled. Needs root and ip; what is missing is a Skip."""
+test wants, a disk that can be filled. Tests are skipped without root or the ip program."""
 import atexit
 import ctypes
 import os
-import shutil
 import socket
 import struct
 import subprocess
 import threading
 
-from harness import Skip, run, scratch
+import pytest
+
+from harness import require_program, run, scratch
 
 NAMES = "/run/netns"
 CLONE_NEWNET, CLONE_NEWNS = 0x40000000, 0x20000
@@ -21,7 +22,7 @@ def ip(*args, space=None, check=True):
     """In a namespace, if one is named; ip's own -n wants to change the mounts of /, which a chroot does not allow."""
     done = subprocess.run(["ip", *args], capture_output=True, text=True, preexec_fn=(lambda: enter(space)) if space else None)
     if check and done.returncode:
-        raise Skip(f"ip {' '.join(args)}: {done.stderr.strip()}")
+        pytest.skip(f"ip {' '.join(args)}: {done.stderr.strip()}")
 
 
 class Network:
@@ -29,8 +30,9 @@ class Network:
     made = 0
 
     def __init__(self, net, count):
-        if os.geteuid() or not shutil.which("ip"):
-            raise Skip("network namespaces need root and ip")
+        require_program("ip")
+        if os.geteuid():
+            pytest.skip("network namespaces need root")
         Network.made += 1
         self.net, self.bridge, self.spaces = net, f"tcs{os.getpid() % 100000}x{Network.made}", []
         atexit.register(self.close)
@@ -60,7 +62,7 @@ class Network:
             text += "".join(f"{r} drop\n" for r in rules) + " }\n}\n"
         done = subprocess.run(["nft", "-f", "-"], input=text, capture_output=True, text=True, preexec_fn=lambda: enter(self.spaces[i]))
         if done.returncode:
-            raise Skip("nft: " + done.stderr.strip()[:200])
+            pytest.skip("nft: " + done.stderr.strip()[:200])
 
     def heal(self):
         for i in range(len(self.spaces)):
@@ -98,7 +100,7 @@ def own_mounts():
 
 def need_own_mounts():
     if os.geteuid() or subprocess.run(["true"], preexec_fn=own_mounts).returncode:
-        raise Skip("no mounts of one's own here (needs root)")
+        pytest.skip("no mounts of one's own here (needs root)")
 
 
 def bind(source, target, read_only=False):
@@ -113,10 +115,10 @@ class Tmpfs:
     def __init__(self, size):
         self.path = scratch()
         if os.geteuid() != 0:
-            raise Skip("mounting a small file system needs root")
+            pytest.skip("mounting a small file system needs root")
         code, _, err = run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", self.path])
         if code != 0:
-            raise Skip("mounting is not allowed here: " + err.strip())
+            pytest.skip("mounting is not allowed here: " + err.strip())
 
     def __enter__(self):
         return self

@@ -36,7 +36,7 @@ NAMES = "--enable-feature=receiver-name-in-metrics"
 
 # ---- one call for each thing that happened ----
 
-def one_firing_and_one_resolved_call_with_complete_bodies():
+def test_one_firing_and_one_resolved_call_with_complete_bodies():
     sink = Sink()
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=["--web.external-url=http://am.example/x", "--web.route-prefix=/"])
     starts = time.time() - 60
@@ -77,7 +77,7 @@ def one_firing_and_one_resolved_call_with_complete_bodies():
     assert [x["fingerprint"] for x in resolved["alerts"]] == [x["fingerprint"] for x in fired["alerts"]]
 
 
-def a_receiver_that_recovers_hears_of_a_group_once():
+def test_a_receiver_that_recovers_hears_of_a_group_once():
     sink = Sink(answer=lambda n, path, body: 500 if n < 3 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
     post_alerts(server.port, alert("A", {"to": "hook"}))
@@ -94,7 +94,7 @@ def a_receiver_that_recovers_hears_of_a_group_once():
     assert "Notify success" in server.output() and server.output().count("Notify attempt failed, will retry later") == 1
 
 
-def the_outage_of_a_receiver_is_followed_by_one_message_for_each_group():
+def test_the_outage_of_a_receiver_is_followed_by_one_message_for_each_group():
     down = threading.Event()
     down.set()
     sink = Sink(answer=lambda n, path, body: 503 if down.is_set() else 200)
@@ -243,7 +243,7 @@ def resident_mb(server):
         return next(int(l.split()[1]) // 1024 for l in f if l.startswith("VmRSS"))
 
 
-def every_kind_of_answer_is_retried_and_counted_as_it_should():
+def test_every_kind_of_answer_is_retried_and_counted_as_it_should():
     sink = Scripted()
     receivers = [(receiver_of(p), '{url: "%s/%s"%s}' % (sink.url, p, more)) for p, more, _, _ in OUTCOMES]
     # The interval bounds a flush (10 s at least): by its end what was tried again has failed.
@@ -293,7 +293,7 @@ class Blackhole:
         self.url = f"http://127.0.0.1:{self.socket.getsockname()[1]}/"
 
 
-def dead_hosts_among_many_receivers_starve_nobody():
+def test_dead_hosts_among_many_receivers_starve_nobody():
     sink, holes = Sink(), [Blackhole(1024), Blackhole(0), Blackhole(1024)]
     # Two of them swallow 300 groups, one refuses to connect at all once its queue is full.
     receivers = [(f"dead{i}", '{url: "%s"}' % hole.url) for i, hole in enumerate(holes)]
@@ -314,7 +314,7 @@ def dead_hosts_among_many_receivers_starve_nobody():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def a_group_that_fails_does_not_delay_others_of_its_receiver():
+def test_a_group_that_fails_does_not_delay_others_of_its_receiver():
     sink = Sink(answer=lambda n, path, body: 500 if b'"alertname":"Bad"' in body else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]))
     post_alerts(server.port, alert("Bad", {"to": "hook"}))
@@ -330,7 +330,7 @@ def a_group_that_fails_does_not_delay_others_of_its_receiver():
     assert good() == sorted(f"Good{i}" for i in range(20)), good()
 
 
-def what_failed_once_is_sent_by_the_next_flush():
+def test_what_failed_once_is_sent_by_the_next_flush():
     """Not retried within a flush is not forgotten: the next interval tries again."""
     sink = Sink(answer=lambda n, path, body: 404 if n == 0 else 200)
     server = Server(routed([("hook", '{url: "%s"}' % sink.url)]), extra=[NAMES])
@@ -341,10 +341,3 @@ def what_failed_once_is_sent_by_the_next_flush():
     assert 0.8 < sink.calls[1][0] - sink.calls[0][0] < 5
     line = next(l for l in server.output().splitlines() if "Notify for alerts failed" in l)
     assert "level=ERROR" in line and "unrecoverable error after 1 attempts: unexpected status code 404" in line, line
-
-
-if __name__ == "__main__":
-    main([one_firing_and_one_resolved_call_with_complete_bodies, a_receiver_that_recovers_hears_of_a_group_once,
-          the_outage_of_a_receiver_is_followed_by_one_message_for_each_group,
-          every_kind_of_answer_is_retried_and_counted_as_it_should, dead_hosts_among_many_receivers_starve_nobody,
-          a_group_that_fails_does_not_delay_others_of_its_receiver, what_failed_once_is_sent_by_the_next_flush])

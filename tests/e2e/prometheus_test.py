@@ -3,7 +3,11 @@ import http.server
 import os
 import threading
 
+import pytest
+
 from harness import *
+
+pytestmark = pytest.mark.quick
 
 ALERT_CONFIG = """
 route: {receiver: hook, group_by: [alertname], group_wait: 1s, group_interval: 2s, repeat_interval: 1h}
@@ -30,7 +34,7 @@ groups:
 """
 
 
-def prometheus_fires_and_resolves_through_to_one_webhook_call_each():
+def test_prometheus_fires_and_resolves_through_to_one_webhook_call_each():
     sink, folder, target = Sink(), scratch(), free_port()
     server = Server(ALERT_CONFIG % sink.url)
     rules = os.path.join(folder, "rules.yml")
@@ -67,7 +71,3 @@ def prometheus_fires_and_resolves_through_to_one_webhook_call_each():
     assert alert["generatorURL"].startswith("http") and len(alert["fingerprint"]) == 16
     assert fired["notification_reason"] == "first notification"
     scraped.shutdown()
-
-
-if __name__ == "__main__":
-    main([prometheus_fires_and_resolves_through_to_one_webhook_call_each])

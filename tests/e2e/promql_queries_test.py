@@ -1,10 +1,13 @@
 """Queries that mean harm, and the fate of queries: limits, the queue, the log of active ones, the query log, metadata."""
-# build: release
 import socket
 import threading
 import urllib.parse
 
+import pytest
+
 from harness import *
+
+pytestmark = pytest.mark.release
 
 BASE = 1700000000
 
@@ -79,8 +82,8 @@ def hostile():
     yield "a join of a join of labels", "query", {"query": 'count(label_join(x, "y", "' + "s" * 9000 + '", ' + ", ".join(['"i"'] * 200) + "))"}, {200, 422}
 
 
-def hostile_queries_end_inside_their_limits():
-    series = 100000 if OPT.long else 20000
+def test_hostile_queries_end_inside_their_limits():
+    series = 100000 if LONG_RUN else 20000
     data = blocks(["# TYPE x gauge\n"] + [f'x{{i="n{i}"}} {i} {BASE}\n' for i in range(series)])
     server = Store(data, extra=["--query.timeout=60s"])
     server.ask("query", query="count(x)", time=BASE)
@@ -145,7 +148,7 @@ def busy(server):
     return samples(server.port)["prometheus_engine_queries"]
 
 
-def the_bound_on_concurrent_queries_is_one_for_all():
+def test_the_bound_on_concurrent_queries_is_one_for_all():
     server = Store(few_series(), extra=["--query.max-concurrency=1", "--query.timeout=20s"])
     assert samples(server.port)["prometheus_engine_queries_concurrent_max"] == 1
     first = a_slow_query(server, timeout="3s")
@@ -164,7 +167,7 @@ def the_bound_on_concurrent_queries_is_one_for_all():
     assert busy(server) == 0
 
 
-def limits_come_from_the_flags():
+def test_limits_come_from_the_flags():
     server = Store(few_series(), extra=["--query.max-samples=100", "--query.lookback-delta=10s", "--query.timeout=1s"])
     status, answer = server.ask("query", query="x", time=BASE)
     assert status == 422 and "would load too many samples" in answer["error"], answer
@@ -173,7 +176,7 @@ def limits_come_from_the_flags():
     assert server.ask("query", query='x{i="n1"}', time=BASE + 10)[1]["data"]["result"] == []
 
 
-def a_query_that_the_process_died_of_is_told_at_the_next_start():
+def test_a_query_that_the_process_died_of_is_told_at_the_next_start():
     server = Store(few_series())
     slow = a_slow_query(server)
     path = os.path.join(server.data, "queries.active")
@@ -187,7 +190,7 @@ def a_query_that_the_process_died_of_is_told_at_the_next_start():
     assert len(open(path, "rb").read()) == 1 + 20 * 1000
 
 
-def queries_are_logged_where_the_configuration_says():
+def test_queries_are_logged_where_the_configuration_says():
     folder = scratch()
     log = os.path.join(folder, "q.log")
     server = Store(few_series(), config=prometheus_config(f"query_log_file: {log}"), extra=["--web.enable-lifecycle"])
@@ -210,7 +213,7 @@ def queries_are_logged_where_the_configuration_says():
     assert len(open(log, encoding="utf-8").readlines()) == 3
 
 
-def samples_are_counted_as_upstream_does_and_by_step():
+def test_samples_are_counted_as_upstream_does_and_by_step():
     server = Store(few_series(), extra=["--enable-feature=promql-per-step-stats"])
     for query, each in (('x', 200), ('count_over_time(x{i="n1"}[5m])', 3), ("x @ end()", 200), ("vector(1)", 0),
                         ('sum(x{i="n1"}) + sum_over_time(x{i=~"n[12]"}[2m:1m])', 1 + 2 * 2), ('scalar(x{i="n1"} @ end())', 1)):
@@ -220,9 +223,3 @@ def samples_are_counted_as_upstream_does_and_by_step():
         assert got["totalQueryableSamples"] == 3 * each, (query, got)
     _, answer = server.ask("query", query="x", time=BASE, stats="true")
     assert "totalQueryableSamplesPerStep" not in answer["data"]["stats"]["samples"]
-
-
-if __name__ == "__main__":
-    main([hostile_queries_end_inside_their_limits, the_bound_on_concurrent_queries_is_one_for_all, limits_come_from_the_flags,
-          a_query_that_the_process_died_of_is_told_at_the_next_start, queries_are_logged_where_the_configuration_says,
-          samples_are_counted_as_upstream_does_and_by_step])

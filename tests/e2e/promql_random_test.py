@@ -12,9 +12,8 @@ The two versions differ in places that docs/compatibility.md names; the generato
   - which limit of extrapolation counts first was changed: rate and increase are of counters that are far from zero where
     they begin and where they have gaps.
 
-usage: promql_random_test.py [--bin DIR] [--count N] [--seed N] [--long]     (--long: 100,000 queries)
+TOCSIN_COUNT and TOCSIN_SEED select the queries. The long tier runs 100,000.
 """
-# build: release
 import math
 import random
 import re
@@ -25,14 +24,8 @@ from harness import *
 END = 1700006400
 HOURS = 3
 SHORT, LONG = 2000, 100000
-
-
-def option(name, fallback):
-    return int(sys.argv[sys.argv.index(name) + 1]) if name in sys.argv else fallback
-
-
-COUNT = option("--count", LONG if OPT.long else SHORT)
-SEED = option("--seed", 20240517)
+COUNT = integer_setting("COUNT", LONG if LONG_RUN else SHORT)
+SEED = integer_setting("SEED", 20240517)
 
 # ---- the data ----
 
@@ -337,7 +330,7 @@ def difference(query, want, got):
     return None
 
 
-def random_queries_give_what_prometheus_gives():
+def test_random_queries_give_what_prometheus_gives():
     folder = scratch()
     write_data(os.path.join(folder, "in.om"))
     code, _, err = run(["promtool", "tsdb", "create-blocks-from", "openmetrics", os.path.join(folder, "in.om"), os.path.join(folder, "data")],
@@ -368,7 +361,3 @@ def random_queries_give_what_prometheus_gives():
     print(f"{COUNT} queries from seed {SEED}: {differ} differ; {errors} are errors, {empty} give nothing", flush=True)
     assert differ == 0, differ
     assert errors + empty < COUNT / 2, "most queries should say something"
-
-
-if __name__ == "__main__":
-    main([random_queries_give_what_prometheus_gives])

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """tocsinctl as promtool: checks of configurations and rules, unit tests of rules. What Debian's promtool can, it is asked as well: the
 same exit code and the same stdout, but for the lines without text, which newer ones place otherwise."""
 import collections
@@ -6,13 +5,14 @@ import http.server
 import json
 import os
 import re
-import shutil
 import tarfile
 import threading
 import time
 import xml.etree.ElementTree as ET
 
-from harness import TOCSINCTL, Server, Sink, Skip, main, run, scratch
+import pytest
+
+from harness import CASES, TOCSINCTL, Server, Sink, require_program, run, scratch
 
 FILES = {
     "prometheus.yml": "global: {scrape_interval: 10m}\nrule_files: [rules.yml]\n"
@@ -79,10 +79,8 @@ def ctl(at, *words):
     return ask(TOCSINCTL, at, *words)
 
 
-def the_same_as_debians_promtool():
-    peer = shutil.which("promtool")
-    if not peer:
-        raise Skip("no promtool here")
+def test_the_same_as_debians_promtool():
+    peer = require_program("promtool")
     at = folder()
     for line in COMMANDS.strip().splitlines():
         want, got = ask(peer, at, *line.split()), ctl(at, *line.split())
@@ -92,7 +90,7 @@ def the_same_as_debians_promtool():
         assert old == re.sub(r"^\n", "", got.stdout, flags=re.M), (line, old, got.stdout)
 
 
-def lint_has_an_exit_code_of_its_own():
+def test_lint_has_an_exit_code_of_its_own():
     at = folder()
     assert ctl(at, "check", "rules", "--lint-fatal", "twice.yml").returncode == 3
     assert ctl(at, "check", "rules", "--lint=all,none", "--lint-fatal", "twice.yml").returncode == 3
@@ -102,7 +100,7 @@ def lint_has_an_exit_code_of_its_own():
     assert ctl(at, "check", "rules", "--ignore-unknown-fields", "extra.yml").returncode == 0
 
 
-def unit_tests_say_what_differs():
+def test_unit_tests_say_what_differs():
     at = folder()
     got = ctl(at, "test", "--junit=out.xml", "rules", "test.yml")
     assert got.returncode == 1
@@ -118,7 +116,7 @@ def unit_tests_say_what_differs():
     assert "COVERAGE: 2 of 4 rules" in got and "rules.yml:6: alert Never" in got and "rules.yml:7: record up:none" in got, got
 
 
-def input_series_are_read_as_promtool_reads_them():
+def test_input_series_are_read_as_promtool_reads_them():
     at = folder()
 
     def run_test(series, expected, *flags):
@@ -136,10 +134,9 @@ def input_series_are_read_as_promtool_reads_them():
     assert '{__name__="a"} =>\n4 @[60000]\n' in run_test([("a", "_ 4")], [("a", 4)], "--debug")
 
 
-def recorded_unit_tests_end_as_upstreams():
-    data = os.path.abspath(os.path.join("..", "shared", "conformance", "prometheus", "promtool_test"))
-    if not os.path.isdir(data):
-        raise Skip("../shared not there")
+@pytest.mark.external_cases
+def test_recorded_unit_tests_end_as_upstreams():
+    data = os.path.join(CASES, "prometheus", "promtool_test")
     with open(os.path.join(data, "cases.jsonl"), encoding="utf-8") as f:
         cases = [json.loads(line) for line in f]
     for case in cases:
@@ -147,7 +144,7 @@ def recorded_unit_tests_end_as_upstreams():
         assert got.returncode == case["exit_code"], (case["file"], got.stdout, got.stderr)
 
 
-def metrics_are_linted_and_counted():
+def test_metrics_are_linted_and_counted():
     page = ("# TYPE reqs counter\nreqs{aB=\"x\"} 1\n# HELP h x\n# TYPE h histogram\nh_bucket{le=\"+Inf\"} 2\nh_sum 3\nh_count 2\n"
             "# HELP disk_kilobytes x\ndisk_kilobytes 5\n")
     got = ask(TOCSINCTL, scratch(), "check", "metrics", "--extended", stdin=page)
@@ -162,7 +159,7 @@ def metrics_are_linted_and_counted():
         ["Total", "5", "100%"]], got.stdout
 
 
-def a_page_is_read_as_the_pushgateway_reads_it():
+def test_a_page_is_read_as_the_pushgateway_reads_it():
     at = scratch()
     for page, says in (("a 1", "1: unexpected end of input stream"),
                        ("# HELP a x\n\n# HELP a y\n", '3: second HELP line for metric name "a"'),
@@ -207,7 +204,7 @@ def serve(handler):
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def answers_are_shown_as_promtool_shows_them():
+def test_answers_are_shown_as_promtool_shows_them():
     at, url = scratch(), serve(Api)
     got = ctl(at, "query", "range", "--step=0.5s", url, "x")
     assert got.stdout == ('{b="1"} =>\nCount: 3.000000, Sum: 4.500000, Buckets: [[-1e-128,1e-128]:1 (1,2]:2] @[2]\n'
@@ -217,7 +214,7 @@ def answers_are_shown_as_promtool_shows_them():
     assert "query error: client_error: client error: 401 (detail: no)" in ctl(at, "query", "instant", url + "/closed", "x").stderr
 
 
-def a_backfill_may_take_longer_than_one_request():
+def test_a_backfill_may_take_longer_than_one_request():
     class Slow(Api):
         result = []
 
@@ -230,7 +227,7 @@ def a_backfill_may_take_longer_than_one_request():
     assert got.returncode == 0, got
 
 
-def discovery_shows_what_relabeling_makes():
+def test_discovery_shows_what_relabeling_makes():
     at = folder()
     with open(os.path.join(at, "sd.yml"), "w", encoding="utf-8") as f:
         f.write("scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['x:1', 'y:2'], labels: {zone: eu}}]\n"
@@ -241,14 +238,14 @@ def discovery_shows_what_relabeling_makes():
     assert "\ta\n" in ctl(at, "check", "service-discovery", "sd.yml", "b").stderr
 
 
-def a_push_is_repeated_while_the_server_is_busy():
+def test_a_push_is_repeated_while_the_server_is_busy():
     for first, code, calls in ((503, 0, 2), (429, 0, 2), (400, 1, 1)):
         sink = Sink(answer=lambda n, path, body, first=first: 200 if n else first)
         got = ask(TOCSINCTL, scratch(), "push", "metrics", sink.url, stdin="a 1\n")
         assert (got.returncode, len(sink.calls)) == (code, calls), (first, got)
 
 
-def what_is_pushed_can_be_asked_for():
+def test_what_is_pushed_can_be_asked_for():
     server = Server("global: {}\n", extra=["--storage.tsdb.path=" + scratch(), "--web.enable-remote-write-receiver"])
     url = f"http://127.0.0.1:{server.port}"
     at = folder()
@@ -288,7 +285,7 @@ def what_is_pushed_can_be_asked_for():
     assert len(ctl(at, "tsdb", "dump", "twice").stdout.splitlines()) == 4, got
 
 
-def dumps_have_promtools_forms():
+def test_dumps_have_promtools_forms():
     at = scratch()
     with open(os.path.join(at, "in.txt"), "w", encoding="utf-8") as f:
         f.write('a 1 1000\nb{x="y"} 2 1000.5\nb{x="y"} 3 1001\n# EOF\n')
@@ -297,24 +294,16 @@ def dumps_have_promtools_forms():
     assert ctl(at, "tsdb", "dump-openmetrics").stdout == 'a{} 1 1000.000\nb{x="y"} 2 1000.500\nb{x="y"} 3 1001.000\n# EOF\n'
 
 
-def matchers_of_a_query_are_changed():
+def test_matchers_of_a_query_are_changed():
     at = scratch()
     assert ctl(at, "promql", "format", 'sum by(a)(x{b="c"})').stdout == 'sum by (a) (x{b="c"})\n'
     assert ctl(at, "promql", "label-matchers", "set", "-t=~", 'x{b="c"} + y', "b", "d.*").stdout == 'x{b=~"d.*"} + y{b=~"d.*"}\n'
     assert ctl(at, "promql", "label-matchers", "delete", 'x{b="c"}', "b").stdout == "x\n"
 
 
-def called_promtool_it_is_promtool():
+def test_called_promtool_it_is_promtool():
     at = folder()
     os.symlink(os.path.abspath(TOCSINCTL), os.path.join(at, "promtool"))
     helps = ask(os.path.join(at, "promtool"), at, "--help").stdout
     assert "silence" not in helps and "check" in helps, helps
     assert ask(os.path.join(at, "promtool"), at, "check", "rules", "rules.yml").returncode == 0
-
-
-if __name__ == "__main__":
-    main([the_same_as_debians_promtool, lint_has_an_exit_code_of_its_own, unit_tests_say_what_differs,
-          input_series_are_read_as_promtool_reads_them, recorded_unit_tests_end_as_upstreams, metrics_are_linted_and_counted,
-          a_page_is_read_as_the_pushgateway_reads_it, answers_are_shown_as_promtool_shows_them,
-          a_backfill_may_take_longer_than_one_request, discovery_shows_what_relabeling_makes, a_push_is_repeated_while_the_server_is_busy,
-          what_is_pushed_can_be_asked_for, dumps_have_promtools_forms, matchers_of_a_query_are_changed, called_promtool_it_is_promtool])

@@ -1,5 +1,3 @@
-#!/usr/bin/env python3
-# build: release
 """How a server protects itself and its machine: --memory.limit, protective mode, --sandbox, core dumps; and where it can be made to call."""
 import glob
 import platform
@@ -7,9 +5,13 @@ import resource
 import struct
 from pathlib import Path
 
+import pytest
+
 from harness import *
 from net_lib import bind, need_own_mounts, own_mounts
 from tsdb_lib import write_request
+
+pytestmark = pytest.mark.release
 
 PATIENCE = 60
 SANDBOX = {"TOCSIN_SANDBOX": "true", "ASAN_OPTIONS": "detect_leaks=0"}  # the search for leaks traces the process
@@ -97,7 +99,7 @@ class Reading:
         self.path, self.file = path, tempfile.NamedTemporaryFile(dir=scratch(), delete=False)
         self.say(text)
         if subprocess.run(["true"], preexec_fn=self.mount).returncode:
-            raise Skip("nothing can be mounted over " + path)
+            pytest.skip("nothing can be mounted over " + path)
 
     def say(self, text):
         os.pwrite(self.file.fileno(), text.ljust(40).encode(), 0)
@@ -109,7 +111,7 @@ class Reading:
 
 # ---- memory ----
 
-def queries_are_shed_then_new_series_and_alerts_never():
+def test_queries_are_shed_then_new_series_and_alerts_never():
     memory, site = Reading("/proc/self/statm", "0 0 0"), Site(lambda _: (200, {}, "scraped 1\n"))
     s = Both(f"--memory.limit={100_000 * resource.getpagesize()}B").start(preexec=memory.mount)
 
@@ -136,12 +138,12 @@ def queries_are_shed_then_new_series_and_alerts_never():
     assert s.process.output().count("limit_bytes=") == 4 and s.process.stop() == 0
 
 
-def the_memory_is_the_process_s_own():
+def test_the_memory_is_the_process_s_own():
     s = Both("--memory.limit=100KB").start()
     wait_for("shedding", lambda: s.metric("tocsin_memory_shedding") == 2, PATIENCE)
 
 
-def alerts_that_have_ended_are_let_go_while_memory_is_short():
+def test_alerts_that_have_ended_are_let_go_while_memory_is_short():
     s = Both("--memory.limit=100KB").start()
     post_alerts(s.port, alert("Firing"), alert("Over", starts=time.time() - 3600, ends=time.time() - 600))
 
@@ -153,9 +155,8 @@ def alerts_that_have_ended_are_let_go_while_memory_is_short():
     assert s.process.stop() == 0
 
 
-def a_flood_of_series_is_stopped_and_got_over():
-    if not OPT.long:
-        raise Skip("waits for the store's maintenance: with --long")
+@pytest.mark.long  # It waits for the periodic maintenance of the TSDB.
+def test_a_flood_of_series_is_stopped_and_got_over():
     s = Both("--memory.limit=100MB", "--storage.tsdb.min-block-duration=10s").start()
     assert any(s.write(trouble=0, **{f"one_of_a_flood_of_series_{batch}_{i}": 1 for i in range(5000)}) == 400 for batch in range(200))
     assert s.query()[0] == 503 and s.write(trouble=1) == 204
@@ -168,7 +169,7 @@ def a_flood_of_series_is_stopped_and_got_over():
 
 # ---- deaths ----
 
-def three_crashes_start_protective_mode_and_a_reload_ends_it():
+def test_three_crashes_start_protective_mode_and_a_reload_ends_it():
     s = Both().start()
     for of in (signal.SIGKILL,) * 4 + (signal.SIGABRT, signal.SIGSEGV, signal.SIGABRT):
         assert s.query()[0] == 200 and "protective" not in s.process.output()
@@ -180,7 +181,7 @@ def three_crashes_start_protective_mode_and_a_reload_ends_it():
     s.pages("Sent")
     time.sleep(0.5)  # two turns of the rule
     assert s.metric("prometheus_rule_evaluations_total") == 0
-    if OPT.long:
+    if LONG_RUN:
         wait_for("rules, by themselves", lambda: s.metric("prometheus_rule_evaluations_total"), 60 + PATIENCE, 1)
         wait_for("queries, by themselves", lambda: s.query()[0] == 200, 300, 1)
     s.reload()
@@ -189,7 +190,7 @@ def three_crashes_start_protective_mode_and_a_reload_ends_it():
     assert s.start().metric("tocsin_protective_mode") == 0
 
 
-def kills_for_memory_count_and_rules_run_at_every_other_start():
+def test_kills_for_memory_count_and_rules_run_at_every_other_start():
     kills, s = Reading("/proc/vmstat", "oom_kill 0"), Both()
     for n in range(4):
         assert s.start(preexec=kills.mount).metric("tocsin_protective_mode") == (n == 3)
@@ -200,7 +201,7 @@ def kills_for_memory_count_and_rules_run_at_every_other_start():
     s.pages("Trouble")
 
 
-def a_crash_dumps_no_core():
+def test_a_crash_dumps_no_core():
     def allow_cores():
         resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
     s = Both()
@@ -213,11 +214,11 @@ def a_crash_dumps_no_core():
 
 # ---- the sandbox ----
 
-def in_the_sandbox_a_reload_may_name_new_files():
+def test_in_the_sandbox_a_reload_may_name_new_files():
     s, far = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
     if "landlock=true seccomp=true" not in s.process.output():
         assert "The sandbox does without" in s.process.output()
-        raise Skip("the kernel has no Landlock or no seccomp")
+        pytest.skip("the kernel has no Landlock or no seccomp")
     (far / "url").write_text(s.sink.url.replace("127.0.0.1", "localhost"))
     s.configure(None, {"query_log_file": f"{far}/queries", "scrape_failure_log_file": f"{far}/scrapes"},
                 scrape_configs=[Site(lambda _: (500, {}, "")).job("j")])
@@ -240,7 +241,7 @@ def in_the_sandbox_a_reload_may_name_new_files():
     assert s.process.stop() == 0
 
 
-def a_kernel_without_landlock_is_said_and_served():
+def test_a_kernel_without_landlock_is_said_and_served():
     def old_kernel():
         """Call 444, landlock_create_ruleset, fails with ENOSYS."""
         steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7fff0000)]
@@ -249,7 +250,7 @@ def a_kernel_without_landlock_is_said_and_served():
         prctl(no_new_privileges, *map(ctypes.c_long, (1, 0, 0, 0)))
         prctl(set_seccomp, ctypes.c_long(2), struct.pack("HP", len(steps), ctypes.addressof(code)))
     if platform.machine() not in ("x86_64", "aarch64"):
-        raise Skip("no filter for this processor")
+        pytest.skip("no filter for this processor")
     s = Both().start(env=SANDBOX, preexec=old_kernel)
     assert "does without Landlock" in s.process.output() and s.write(trouble=1) == 204
     s.pages("Trouble")
@@ -258,7 +259,7 @@ def a_kernel_without_landlock_is_said_and_served():
 
 # ---- whom it calls ----
 
-def an_alert_chooses_the_address_only_where_the_url_is_a_template():
+def test_an_alert_chooses_the_address_only_where_the_url_is_a_template():
     s, inner = Both().start(), Sink()
     post_alerts(s.port, {**alert("Plain", {"url": inner.url}, {"runbook_url": inner.url}), "generatorURL": inner.url})
     s.pages("Plain")
@@ -269,7 +270,7 @@ def an_alert_chooses_the_address_only_where_the_url_is_a_template():
     assert wait_for("the call", lambda: inner.calls, PATIENCE)[0][2]["Authorization"] == "Bearer hush"
 
 
-def who_answers_discovery_chooses_the_targets():
+def test_who_answers_discovery_chooses_the_targets():
     s, inner = Both(), Site(lambda _: (200, {}, ""))
     groups = [{"targets": [inner.address], "labels": {"__metrics_path__": path}} for path in ("/admin", "/forbidden")]
     registry = Site(lambda _: (200, {"Content-Type": "application/json"}, json.dumps(groups)))
@@ -280,7 +281,7 @@ def who_answers_discovery_chooses_the_targets():
     assert set(inner.asked) == {("/admin", "Bearer hush")}
 
 
-def a_redirect_leads_to_any_address_but_only_by_http():
+def test_a_redirect_leads_to_any_address_but_only_by_http():
     s, inner = Both(), Site(lambda _: (200, {}, "private page\n"))
     places = {"http": f"http://{inner.address}/", "file": "file:///etc/passwd", "gopher": f"gopher://{inner.address}/"}
     target = Site(lambda path: (302, {"Location": places[path[1:]]}, ""))
@@ -291,12 +292,3 @@ def a_redirect_leads_to_any_address_but_only_by_http():
         return {t["scrapePool"]: t["lastError"] for t in get_json(s.port, "/api/v1/targets")["data"]["activeTargets"]}
     for job, text in (("http", "private"), ("file", "unsupported protocol scheme"), ("gopher", "unsupported protocol scheme")):
         wait_for(f"{job}: {text}", lambda: text in errors()[job], PATIENCE, 0.1)
-
-
-if __name__ == "__main__":
-    main([queries_are_shed_then_new_series_and_alerts_never, the_memory_is_the_process_s_own, a_flood_of_series_is_stopped_and_got_over,
-          alerts_that_have_ended_are_let_go_while_memory_is_short,
-          three_crashes_start_protective_mode_and_a_reload_ends_it, kills_for_memory_count_and_rules_run_at_every_other_start,
-          a_crash_dumps_no_core, in_the_sandbox_a_reload_may_name_new_files, a_kernel_without_landlock_is_said_and_served,
-          an_alert_chooses_the_address_only_where_the_url_is_a_template, who_answers_discovery_chooses_the_targets,
-          a_redirect_leads_to_any_address_but_only_by_http])

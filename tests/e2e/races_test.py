@@ -1,13 +1,15 @@
-#!/usr/bin/env python3
-# build: tsan
 """The whole server under TSan: the soak's three replicas with intervals of seconds, and clients that do all at once what people, senders
 and operators do. A replica in which TSan sees a race does not end with 0."""
 import concurrent.futures
 import itertools
 import re
 
+import pytest
+
 import soak_test as soak
 from harness import *
+
+pytestmark = pytest.mark.tsan
 
 CONFIG = re.sub(r"(interval|wait): \d+s", r"\1: 1s", soak.CONFIG).replace("api/v1/write\n", "api/v1/write\n  queue_config: {{batch_send_deadline: 1s}}\n")
 FLAGS = ["--data.retention=5s", "--data.maintenance-interval=3s", "--alerts.gc-interval=3s", "--history.retention=10s",
@@ -20,7 +22,7 @@ PAGES = [*soak.QUERIES, "/metrics", "/api/v2/status", "/api/v2/alerts", "/api/v1
 ENOUGH = {"prometheus_tsdb_compactions_total": 4, "prometheus_tsdb_time_retentions_total": 1, "tocsin_remote_received_samples_total": 1}
 
 
-def no_thread_races_with_another():
+def test_no_thread_races_with_another():
     soak.TARGETS, soak.SERIES, soak.ALERTS = 4, 100, 30
     folder, over = scratch(), threading.Event()
     with open(folder + "/rules.yml", "w", encoding="ascii") as f:
@@ -53,7 +55,3 @@ def no_thread_races_with_another():
         assert r.stop(120) == 0, r.output().partition("WARNING: ThreadSanitizer")[2][:6000] or r.output()[-2000:]
     for client in clients:
         client.result()
-
-
-if __name__ == "__main__":
-    main([no_thread_races_with_another])

@@ -10,7 +10,7 @@ from email_test import Post
 from harness import *
 from local_servers import Authority, Gate, Proxy, server_tls
 
-PEER = "/usr/bin/prometheus-alertmanager"
+PEER = "prometheus-alertmanager"
 EXTERNAL = "http://am.example:9093/base"
 JSON = {"Content-Type": "application/json"}
 SNS = (b'<PublishResponse xmlns="http://sns.amazonaws.com/doc/2010-03-31/"><PublishResult><MessageId>m</MessageId></PublishResult>'
@@ -184,9 +184,7 @@ def difference(a, b, path=""):
     return f"{path}: tocsin {str(a)[max(0, at - 40):at + 160]!r}, the peer {str(b)[max(0, at - 40):at + 160]!r}"
 
 
-def every_integration_sends_what_debians_alertmanager_sends():
-    if not os.path.exists(PEER):
-        raise Skip("Debian's prometheus-alertmanager is not installed")
+def test_every_integration_sends_what_debians_alertmanager_sends():
     pair = Authority("capture").issue("any")
     own, peer = Side(None, "tocsin", pair), Side(PEER, "alertmanager", pair)
     now = int(time.time())
@@ -252,7 +250,7 @@ def metadata_service():
     return Gate(check=check, answer=answer)
 
 
-def sns_finds_the_credentials_of_its_machine():
+def test_sns_finds_the_credentials_of_its_machine():
     folder = scratch()
     token = os.path.join(folder, "jwt")
     with open(token, "w", encoding="utf-8") as f:
@@ -287,7 +285,3 @@ def sns_finds_the_credentials_of_its_machine():
         server.stop()
     assert [r.method for r in instance.passed] == ["PUT", "GET", "GET"] and not instance.refused, instance.refused
     assert len(container.passed) == 1 and len(sts.passed) == 1, "credentials are remembered"
-
-
-if __name__ == "__main__":
-    main([sns_finds_the_credentials_of_its_machine, every_integration_sends_what_debians_alertmanager_sends])

@@ -1,16 +1,18 @@
-#!/usr/bin/env python3
-# build: release
-"""A release is whole, and each of its archives works wherever it is unpacked. `./dev release` ends with this and --dist FOLDER, where an
+"""A release is whole, and each of its archives works wherever it is unpacked. `./dev release` ends with this and TOCSIN_DIST set, where an
 archive for another processor runs under qemu; without it, a release is made of the build at hand."""
 import functools
 import glob
 import platform
 import re
 
+import pytest
+
 from deploy_test import sanitized
 from harness import *
 
-DIST = os.path.abspath(sys.argv[sys.argv.index("--dist") + 1]) if "--dist" in sys.argv else None
+pytestmark = pytest.mark.release
+
+DIST = os.environ.get("TOCSIN_DIST")
 PROCESSORS = {"amd64": "x86_64", "arm64": "aarch64"}
 CONFIG = """
 route: {{receiver: hook, group_by: [alertname], group_wait: 0s}}
@@ -24,11 +26,11 @@ RULES = """groups: [{name: g, rules: [{alert: Seen, expr: 'up{job=~"gr.(ß|ss)e"
 
 def make():
     if sanitized():
-        raise Skip("a build with sanitizers")
+        pytest.skip("a build with sanitizers")
     if run(["git", "-C", ROOT, "rev-parse"])[0] != 0 or not shutil.which("cpack"):
-        raise Skip("needs git and cpack")
+        pytest.skip("needs git and cpack")
     folder = scratch()
-    code, out, err = run([os.path.join(ROOT, "tools", "release"), folder, OPT.bin], timeout=400)
+    code, out, err = run([os.path.join(ROOT, "tools", "release"), folder, BIN], timeout=400)
     assert code == 0, out + err
     return folder
 
@@ -59,11 +61,12 @@ def unpacked():
     return found
 
 
-def packing_twice_gives_the_same_bytes():
+@pytest.mark.skipif(bool(DIST), reason="the archives were made outside this test")
+def test_packing_twice_gives_the_same_bytes():
     assert sums(release()) == sums(make())
 
 
-def there_is_a_package_for_each_archive_and_the_sums_hold():
+def test_there_is_a_package_for_each_archive_and_the_sums_hold():
     assert run(["sha256sum", "-c", "SHA256SUMS"], cwd=release())[0] == 0
     for architecture in unpacked():
         fields = run(["dpkg-deb", "-f", re.search(rf"\S+_{architecture}\.deb", sums(release()))[0]], cwd=release())[1]
@@ -71,7 +74,7 @@ def there_is_a_package_for_each_archive_and_the_sums_hold():
         assert "libre2" not in fields and "libunistring" not in fields, "it installs on one distribution only"
 
 
-def an_archive_needs_only_glibc_and_says_what_it_holds():
+def test_an_archive_needs_only_glibc_and_says_what_it_holds():
     for architecture, root in unpacked().items():
         headers = run(["readelf", "-dlW", *glob.glob(root + "/bin/*"), *glob.glob(root + "/lib/tocsin/*.so*")])[1]
         outside = set(re.findall(r"\(NEEDED\).*\[(.*)\]", headers)) - set(os.listdir(root + "/lib/tocsin"))
@@ -84,7 +87,7 @@ def an_archive_needs_only_glibc_and_says_what_it_holds():
         assert "preact" in parts and f"arch={architecture}" in parts["librdkafka1"], parts
 
 
-def a_sample_becomes_a_notification_and_a_silence_survives_a_kill():
+def test_a_sample_becomes_a_notification_and_a_silence_survives_a_kill():
     for architecture, root in unpacked().items():
         processor = PROCESSORS[architecture]
         through = [] if processor == platform.machine() else [f"qemu-{processor}", "-L", f"/usr/{processor}-linux-gnu"]
@@ -105,8 +108,3 @@ def a_sample_becomes_a_notification_and_a_silence_survives_a_kill():
         wait_for("the silence", lambda: get_json(port, "/api/v2/silence/" + made.strip()), 120)
         assert server.stop(120) == 0
         print(f"     {architecture}", *through[:1])
-
-
-if __name__ == "__main__":
-    main([there_is_a_package_for_each_archive_and_the_sums_hold, an_archive_needs_only_glibc_and_says_what_it_holds,
-          a_sample_becomes_a_notification_and_a_silence_survives_a_kill] + ([] if DIST else [packing_twice_gives_the_same_bytes]))

@@ -77,7 +77,7 @@ def signer(request):
     return key, *scope.split("/")[1:3]
 
 
-def a_role_is_assumed_once_and_signs_every_request():
+def test_a_role_is_assumed_once_and_signs_every_request():
     far, sts = Played(), Played()
     sender = start(writing(far, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}), AWS_ENDPOINT_URL_STS=sts.url())
     put(sender, "m")
@@ -91,7 +91,7 @@ def a_role_is_assumed_once_and_signs_every_request():
     assert len(sts.passed) == 2 and re.search("403.*Not you", sender.output()), sender.output()
 
 
-def a_signed_request_outlives_a_reload():
+def test_a_signed_request_outlives_a_reload():
     far = Played()
     config = writing(far, sigv4={"region": "r"})
     sender = start(config, AWS_ACCESS_KEY_ID="", HOME=scratch(), AWS_CONTAINER_CREDENTIALS_FULL_URI=far.url())
@@ -104,7 +104,7 @@ def a_signed_request_outlives_a_reload():
     ends_well(sender)
 
 
-def what_keeps_from_signing_in_is_said():
+def test_what_keeps_from_signing_in_is_said():
     far, lost = Played(), scratch() + "/lost"
     ways = {"region not configured": {"sigv4": {}}, "connection refused": {"sigv4": ROLE}, lost: {"google_iam": {"credentials_file": lost}}}
     sender = start({"remote_write": [writing(far, **way)["remote_write"][0] for way in ways.values()]},
@@ -119,7 +119,7 @@ def entra(far, secret="sesame", **more):
     return writing(far, azuread={"oauth": {"client_id": UUID, "client_secret": secret, "tenant_id": "tenant"}}, **more)
 
 
-def shards_wait_for_one_token_through_a_reload_and_until_the_end():
+def test_shards_wait_for_one_token_through_a_reload_and_until_the_end():
     far, login = Played(), Played()
     shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
     sender = start(entra(far, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
@@ -133,7 +133,7 @@ def shards_wait_for_one_token_through_a_reload_and_until_the_end():
     ends_well(sender)
 
 
-def a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
+def test_a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
     far, login = Played(), Played()
     account = {"type": "authorized_user", "client_id": "c", "client_secret": "sesame", "refresh_token": "r", "token_uri": login.url()}
     sender = start(writing(far, google_iam={"credentials_file": write_file(scratch() + "/account", json.dumps(account))}))
@@ -146,7 +146,7 @@ def a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept():
     assert "invalid_grant" in sender.output()
 
 
-def a_login_service_gets_nothing_that_is_meant_for_the_far_end():
+def test_a_login_service_gets_nothing_that_is_meant_for_the_far_end():
     """Headers stand for all of http_config: with the far end's CA or server_name no login would succeed."""
     far, login = Played(), Played()
     own = {"http_headers": {"X-Key": {"secrets": ["sesame"]}}}
@@ -156,7 +156,7 @@ def a_login_service_gets_nothing_that_is_meant_for_the_far_end():
         assert "x-key" not in login.next(answer).headers and far.next(TAKEN).headers["x-key"] == "sesame"
 
 
-def a_password_is_not_in_the_complaint_about_equal_entries():
+def test_a_password_is_not_in_the_complaint_about_equal_entries():
     path = write_file(scratch() + "/config.yml", json.dumps({"remote_write": [{"url": "http://me:sesame@h/"}] * 2}))
     code, out, err = run([TOCSIN, f"--config.file={path}", f"--storage.tsdb.path={scratch()}", "--web.listen-address=127.0.0.1:0"])
     assert code != 0 and "found duplicate for URL: http://me:xxxxx@h/" in err and "sesame" not in out + err, err
@@ -164,7 +164,7 @@ def a_password_is_not_in_the_complaint_about_equal_entries():
 
 # ---- versions and metadata ----
 
-def a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
+def test_a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
     def version(request):
         return request.headers["x-prometheus-remote-write-version"], request.headers["content-type"]
 
@@ -183,7 +183,7 @@ def a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0():
         assert sender.output().count("going on with 1.0") == 1
 
 
-def metadata_go_in_parts_and_are_repeated_like_samples():
+def test_metadata_go_in_parts_and_are_repeated_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
     far, target = Played(), Gate(answer=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page))
     config = {"scrape_configs": [{"job_name": "j", "scrape_interval": "100ms", "static_configs": [{"targets": [f"127.0.0.1:{target.port}"]}]}],
@@ -211,7 +211,7 @@ def query(store, text, t=NOW):
     return {s["metric"]["__name__"]: s["value"][1] for s in answer["data"]["result"]}, answer.get("warnings", [])
 
 
-def a_remote_is_asked_for_what_is_older_than_the_store():
+def test_a_remote_is_asked_for_what_is_older_than_the_store():
     old, far = NOW - 5 * 3600000, start({})
     put(far, "theirs", old)
     put(far, "theirs")
@@ -227,7 +227,7 @@ def a_remote_is_asked_for_what_is_older_than_the_store():
     ends_well(reader)
 
 
-def a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
+def test_a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
     far, got = Played(), queue.Queue()
     config = {"remote_read": [{"url": far.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
@@ -248,19 +248,10 @@ def a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning():
     ends_well(reader)
 
 
-def a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it():
+def test_a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it():
     far, rule = Played(), {"record": "missed", "expr": "absent(m)"}
     rules = write_file(scratch() + "/rules.yml", json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}))
     reader = start({"rule_files": [rules], "remote_read": [{"url": far.url(), "remote_timeout": "1h"}]})
     far.next()
     ends_well(reader)
     assert Store(TOCSIN, reader.data).everything("missed") == {}
-
-
-if __name__ == "__main__":
-    main([a_role_is_assumed_once_and_signs_every_request, a_signed_request_outlives_a_reload, what_keeps_from_signing_in_is_said,
-          shards_wait_for_one_token_through_a_reload_and_until_the_end, a_token_of_google_is_asked_for_again_after_a_refusal_and_then_kept,
-          a_login_service_gets_nothing_that_is_meant_for_the_far_end, a_password_is_not_in_the_complaint_about_equal_entries,
-          a_far_end_that_does_not_know_2_0_gets_the_same_in_1_0, metadata_go_in_parts_and_are_repeated_like_samples,
-          a_remote_is_asked_for_what_is_older_than_the_store, a_read_outlives_its_entry_and_what_goes_wrong_is_a_warning,
-          a_silent_remote_does_not_hold_up_the_end_nor_is_a_rule_answered_without_it])

@@ -1,5 +1,5 @@
 """A pair of Debian's Prometheus servers scrapes the same exporter and pushes to tocsin with the labels of the HA guide. One is killed and
-returns, the other one is frozen: the series have neither a gap nor doubles. # peers"""
+returns, the other one is frozen: the series have neither a gap nor doubles."""
 import signal
 import time
 
@@ -19,7 +19,7 @@ FLAGS_OF_THE_TRACKER = ["--distributor.ha-tracker.enable", "--distributor.ha-tra
                         "--distributor.ha-tracker.update-timeout-jitter-max=0s", "--distributor.ha-tracker.failover-timeout=3s"]
 
 
-def a_failover_leaves_neither_a_gap_nor_doubles():
+def test_a_failover_leaves_neither_a_gap_nor_doubles():
     exporter, far = free_port(), free_port()
     Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
              "--collector.loadavg"], name="exporter")
@@ -56,7 +56,3 @@ def a_failover_leaves_neither_a_gap_nor_doubles():
     steps = [y - x for x, y in zip(got, got[1:])]
     assert max(steps) <= 2 * INTERVAL + 0.1, ("a gap", max(steps))
     assert len(got) <= (got[-1] - got[0]) / INTERVAL + 4, ("doubles", len(got), got[-1] - got[0])
-
-
-if __name__ == "__main__":
-    main([a_failover_leaves_neither_a_gap_nor_doubles])

@@ -17,20 +17,20 @@ def stored(store):
     return [json.loads(labels) for labels in sorted(store.everything())]
 
 
-def a_histogram_may_lose_all_its_buckets():
+def test_a_histogram_may_lose_all_its_buckets():
     store = Store(TOCSIN, scratch())
     assert write(store.port, [({"__name__": "h"}, [(NOW, (0, 0.0, [0])), (NOW + 1, (0, 0.0, []))])]) == 204
     assert [len(histograms) for _, histograms in store.everything().values()] == [2]
 
 
-def exemplars_and_histograms_count_as_what_they_cost():
+def test_exemplars_and_histograms_count_as_what_they_cost():
     store = Store(TOCSIN, scratch())
     for status, text in (push(store, [({"__name__": "m", "long": "x" * 10**6}, ONE * 300)], trace="t"),
                          push(store, [({"__name__": "h"}, [(NOW, (0, 0.0, []))] * 100)], times=700)):
         assert status == 400 and "request too large" in text, (status, text[:200])
 
 
-def a_giant_series_is_left_out_and_the_rest_is_kept():
+def test_a_giant_series_is_left_out_and_the_rest_is_kept():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     pair = {"cluster": "c", "__replica__": "a"}
     giants = [({f"l{i}": "v" for i in range(1100)}, ONE), ({"long": "x" * 1100000}, ONE), ({}, [(NOW, (0, 0.0, [0] * 70000))])]
@@ -41,7 +41,7 @@ def a_giant_series_is_left_out_and_the_rest_is_kept():
     assert stored(store) == [{"__name__": f"good{i}", **more} for i in range(3) for more in ({"cluster": "c"}, {})], stored(store)
 
 
-def a_label_that_only_some_series_have_names_no_replica():
+def test_a_label_that_only_some_series_have_names_no_replica():
     store = Store(TOCSIN, scratch(), extra=TRACKER)
     lags, other = [{"__name__": "lag", "cluster": "db", "replica": r} for r in "12"], {"__name__": "up", "cluster": "db"}
     assert [push(store, [(lag, ONE), (other, ONE)])[0] for lag in lags] == [204, 204]
@@ -50,7 +50,7 @@ def a_label_that_only_some_series_have_names_no_replica():
     assert "longer than" in push(store, [({**other, "replica": "x" * 2000}, ONE)])[1]
 
 
-def a_giant_attribute_is_refused_before_it_is_printed():
+def test_a_giant_attribute_is_refused_before_it_is_printed():
     store = Store(TOCSIN, scratch(), extra=["--web.enable-otlp-receiver"])
     point = {"timeUnixNano": str(NOW * 10**6), "asDouble": 1, "attributes": [{"key": "k", "value": {"stringValue": "x" * 1100000}}]}
     body = json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "m", "gauge": {"dataPoints": [point]}}]}]}]})
@@ -58,14 +58,8 @@ def a_giant_attribute_is_refused_before_it_is_printed():
     assert status == 400 and b"attribute too large" in text, (status, text[:200])
 
 
-def metadata_and_federation_do_not_ask_remote_read():
+def test_metadata_and_federation_do_not_ask_remote_read():
     sink = Sink(answer=lambda *_: 400)
     store = Store(TOCSIN, scratch(), f"remote_read: [{{url: '{sink.url}', read_recent: true}}]")
     assert [call(store.port, "GET", path)[0] for path in ("/api/v1/metadata", "/federate?match[]=up")] == [200, 200]
     assert sink.calls == []
-
-
-if __name__ == "__main__":
-    main([a_histogram_may_lose_all_its_buckets, exemplars_and_histograms_count_as_what_they_cost, a_giant_series_is_left_out_and_the_rest_is_kept,
-          a_label_that_only_some_series_have_names_no_replica, a_giant_attribute_is_refused_before_it_is_printed,
-          metadata_and_federation_do_not_ask_remote_read])

@@ -1,13 +1,12 @@
 """tocsin scrapes and writes to Debian's Prometheus, which is away by turns, and dies itself meanwhile: every sample arrives,
-once. # peers"""
+once."""
 import shutil
 import signal
-import sys
 import time
 
 from tsdb_lib import *
 
-OUTAGE_SCRAPES = 1200 if "--long" in sys.argv else 4  # five minutes, or a second
+OUTAGE_SCRAPES = 1200 if LONG_RUN else 4  # five minutes, or a second
 CONFIG = """
 global: {scrape_interval: 250ms, external_labels: {replica: a}}
 scrape_configs:
@@ -32,7 +31,7 @@ def without_replica(found):
     return {json.dumps({k: v for k, v in json.loads(ls).items() if k != "replica"}, sort_keys=True): xs for ls, xs in found.items()}
 
 
-def every_sample_arrives_through_outages_and_deaths_of_either_side():
+def test_every_sample_arrives_through_outages_and_deaths_of_either_side():
     exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
     config = CONFIG % {"exporter": exporter, "far": far}
     Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
@@ -60,7 +59,7 @@ def every_sample_arrives_through_outages_and_deaths_of_either_side():
     assert metric(tocsin.port, "prometheus_remote_storage_samples_failed_total") == 0
 
 
-def prometheus_sends_and_reads_through_outages_of_either_side():
+def test_prometheus_sends_and_reads_through_outages_of_either_side():
     exporter, far, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
     Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
              "--collector.loadavg"], name="exporter")
@@ -80,7 +79,7 @@ def prometheus_sends_and_reads_through_outages_of_either_side():
     wait_for("all of it to be read back", lambda: without_replica(reader.samples(*asked)) == sender.samples(*asked), 60, every=0.2)
 
 
-def sending_goes_on_after_the_log_was_removed():
+def test_sending_goes_on_after_the_log_was_removed():
     receiver, data = Store(TOCSIN, scratch() + "/data"), scratch() + "/data"
     config = "remote_write: [{url: 'http://127.0.0.1:%d/api/v1/write', queue_config: {batch_send_deadline: 50ms}}]" % receiver.port
     for name in ("before", "after"):
@@ -91,7 +90,7 @@ def sending_goes_on_after_the_log_was_removed():
         shutil.rmtree(data + "/wal")
 
 
-def what_waits_is_sent_after_its_entry_moved_or_was_named():
+def test_what_waits_is_sent_after_its_entry_moved_or_was_named():
     """Both entries have one URL, as tenants do; the first sends nothing, so it is always at the end of the log."""
     port = free_port()
     entry = f"url: 'http://127.0.0.1:{port}/api/v1/write', queue_config: {{batch_send_deadline: 50ms, max_backoff: 200ms}}"
@@ -112,7 +111,7 @@ def what_waits_is_sent_after_its_entry_moved_or_was_named():
     wait_for("all samples", lambda: all(receiver.everything(name) for name in cases), 30)
 
 
-def shards_stay_together_through_a_backlog_of_hours():
+def test_shards_stay_together_through_a_backlog_of_hours():
     receiver, now = Store(TOCSIN, scratch()), int(time.time() * 1000)
     entry = {"url": f"http://127.0.0.1:{receiver.port}/api/v1/write", "queue_config": {"min_shards": 4, "batch_send_deadline": "1s"}}
     sender = Store(TOCSIN, scratch(), json.dumps({"remote_write": [entry]}))
@@ -120,7 +119,7 @@ def shards_stay_together_through_a_backlog_of_hours():
     wait_for("all of it to arrive", lambda: receiver.everything() == sender.everything(), 30, every=0.2)
 
 
-def there_are_no_more_shards_than_a_restart_can_read():
+def test_there_are_no_more_shards_than_a_restart_can_read():
     entry = {"url": f"http://127.0.0.1:{free_port()}/api/v1/write", "queue_config": {"min_shards": 10001, "max_shards": 20000}}
     data, config = scratch(), json.dumps({"remote_write": [entry]})
     assert Store(TOCSIN, data, config).stop() == 0
@@ -129,7 +128,7 @@ def there_are_no_more_shards_than_a_restart_can_read():
     assert metric(sender.port, "prometheus_remote_storage_shards") == 10000
 
 
-def a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood():
+def test_a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood():
     """Each kind of answer comes behind three requests that were taken, by when requests go on a line (post_io.c, PO3). The far end
     serves one connection at a time."""
     script, asked, taken = [], [], []
@@ -171,7 +170,7 @@ def a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood():
     assert metric(sender.port, "prometheus_remote_storage_samples_retried_total") == 2
 
 
-def an_agent_scrapes_and_sends_and_answers_no_queries():
+def test_an_agent_scrapes_and_sends_and_answers_no_queries():
     exporter, far = free_port(), free_port()
     Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
              "--collector.cpu"], name="exporter")
@@ -194,10 +193,3 @@ def an_agent_scrapes_and_sends_and_answers_no_queries():
         f.write("rule_files: [x]\n")
     code, _, err = run(argv)
     assert code == 1 and "field rule_files is not allowed in agent mode" in err, (code, err)
-
-
-if __name__ == "__main__":
-    main([every_sample_arrives_through_outages_and_deaths_of_either_side, prometheus_sends_and_reads_through_outages_of_either_side,
-          sending_goes_on_after_the_log_was_removed, what_waits_is_sent_after_its_entry_moved_or_was_named, shards_stay_together_through_a_backlog_of_hours,
-          there_are_no_more_shards_than_a_restart_can_read, a_connection_that_is_kept_changes_nothing_in_what_is_sent_or_understood,
-          an_agent_scrapes_and_sends_and_answers_no_queries])

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`tocsin rule`: asks queriers, tells Alertmanagers, keeps series of its own. The querier here is a stand-in that remembers what it was asked."""
 import http.server
 import json
@@ -9,7 +8,7 @@ import time
 import urllib.parse
 
 from compact_test import metas
-from harness import TOCSIN, Process, Sink, call, free_port, get_json, main, samples, scratch, wait_for
+from harness import TOCSIN, Process, Sink, call, free_port, get_json, samples, scratch, wait_for
 from shipping_test import make_data, ready, server
 
 
@@ -75,7 +74,7 @@ def write_rules(folder, text):
         f.write(text)
 
 
-def a_ruler_asks_tells_and_goes_on_after_a_restart():
+def test_a_ruler_asks_tells_and_goes_on_after_a_restart():
     folder, querier, sink = scratch(), Querier(), Sink()
     write_rules(folder, RULES)
     flags = (f"--query=127.0.0.1:{free_port()}", f"--query={querier.address}",  # nobody listens at the first
@@ -115,7 +114,7 @@ def a_ruler_asks_tells_and_goes_on_after_a_restart():
     assert second.stop() == 0, second.output()
 
 
-def a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited():
+def test_a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited():
     folder, querier = scratch(), Querier()
     write_rules(folder, RULES)
     querier.since = int(time.time()) - 1800
@@ -125,7 +124,7 @@ def a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited():
     assert ruler.stop() == 0, ruler.output()
 
 
-def a_querier_shows_the_rules_of_two_replicas_once():
+def test_a_querier_shows_the_rules_of_two_replicas_once():
     folder, querier = scratch(), Querier()
     write_rules(folder, RULES)
     rulers = [Ruler(folder, f"--query={querier.address}", f"--rule-concurrent-evaluation={n}", replica=r) for n, r in ((1, "x"), (4, "y"))]
@@ -148,7 +147,7 @@ def a_querier_shows_the_rules_of_two_replicas_once():
     assert [p.stop() for p in (view, rulers[1])] == [0, 0], view.output()
 
 
-def queriers_are_asked_by_grpc():
+def test_queriers_are_asked_by_grpc():
     folder, ports = scratch(), [free_port(), free_port()]
     write_rules(folder, """groups: [{name: g, rules: [{record: a, expr: 'label_replace(vector(3), "x", "y", "", "")'}, {alert: A, expr: vector(1)}]}]""")
     querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{ports[0]}", f"--grpc-address=127.0.0.1:{ports[1]}"], name="query")
@@ -160,7 +159,7 @@ def queriers_are_asked_by_grpc():
     assert [p.stop() for p in (ruler, querier)] == [0, 0], ruler.output()
 
 
-def its_blocks_go_into_the_bucket():
+def test_its_blocks_go_into_the_bucket():
     folder, bucket, querier = scratch(), scratch(), Querier()
     os.rename(make_data(6), folder + "/x")
     blocks = {m for m in os.listdir(folder + "/x") if os.path.exists(f"{folder}/x/{m}/meta.json")}
@@ -171,7 +170,7 @@ def its_blocks_go_into_the_bucket():
     assert {(m["thanos"]["source"], json.dumps(m["thanos"]["labels"], sort_keys=True)) for m, _ in metas(bucket)} == {("ruler", '{"replica": "x", "ruler": "r"}')}
 
 
-def with_remote_write_it_is_no_store():
+def test_with_remote_write_it_is_no_store():
     folder, querier, port = scratch(), Querier(), free_port()
     write_rules(folder, RULES)
     far = server(scratch(), port, "--web.enable-remote-write-receiver")
@@ -190,15 +189,9 @@ def with_remote_write_it_is_no_store():
     assert second.stop() == 0, second.output()
 
 
-def flags_that_cannot_be_meant_end_it():
+def test_flags_that_cannot_be_meant_end_it():
     for flags, why in ((["--query=a:1", "--label=x"], "unrecognized label"), ([], "no query configuration"), (["--query=a:1", "--query=a:1"], "duplicated"),
                        (["--query=a:1", "--alertmanagers.url=am:9093"], "alertmanagers.url")):
         ruler = Process([TOCSIN, "rule", f"--data-dir={scratch()}", "--http-address=127.0.0.1:0", "--grpc-address=127.0.0.1:0", *flags], name="ruler")
         wait_for("its end", lambda r=ruler: not r.alive())
         assert why in ruler.output(), (flags, ruler.output())
-
-
-if __name__ == "__main__":
-    main([a_ruler_asks_tells_and_goes_on_after_a_restart, a_new_ruler_learns_from_its_replicas_how_long_an_alert_has_waited,
-          a_querier_shows_the_rules_of_two_replicas_once, queriers_are_asked_by_grpc, its_blocks_go_into_the_bucket,
-          with_remote_write_it_is_no_store, flags_that_cannot_be_meant_end_it])

@@ -1,9 +1,12 @@
 """Rules that clients of Mimir's and Cortex's ruler keep here: in force at once, in every replica, after a restart."""
-# build: release
 import os
 import threading
 
+import pytest
+
 from harness import *
+
+pytestmark = pytest.mark.release
 
 CONFIG = """
 global: {evaluation_interval: 1s}
@@ -40,7 +43,7 @@ def post(server, path, name, record, number):
     assert status == 202 and json.loads(body) == ACCEPTED, (status, body)
 
 
-def replicas_have_the_same_rules():
+def test_replicas_have_the_same_rules():
     ports = [free_port(), free_port()]
     a, b = start("a", ports[0], ports[1]), start("b", ports[1], ports[0])
     wait_for("the pair", lambda: len(get_json(a.port, "/api/v2/status")["cluster"]["peers"]) == 2)
@@ -74,7 +77,7 @@ def replicas_have_the_same_rules():
     assert Process([TOCSINCTL, "check", "rules", f"{b.folder}/ruler/{files[1]}"]).p.wait(20) == 0
 
 
-def changes_and_reloads_do_not_lose_each_other():
+def test_changes_and_reloads_do_not_lose_each_other():
     server = start("a", free_port(), free_port())
 
     def reload():
@@ -89,7 +92,7 @@ def changes_and_reloads_do_not_lose_each_other():
     wait_for("all groups", lambda: groups(server) == expected)
 
 
-def a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt():
+def test_a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt():
     server = start("a", free_port(), free_port())
     post(server, "/config/v1/rules/space", "g", "one", 1)
     kept = server.folder + "/ruler/groups"
@@ -101,8 +104,3 @@ def a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt():
     assert call(server.port, "DELETE", "/config/v1/rules/space/g")[0] == 404
     server.kill()
     assert groups(start("a", free_port(), free_port(), storage=server.folder)) == [("rules.yml", "of a file")]
-
-
-if __name__ == "__main__":
-    main([replicas_have_the_same_rules, a_deletion_that_the_disk_refused_is_kept_by_the_next_attempt,
-          changes_and_reloads_do_not_lose_each_other])

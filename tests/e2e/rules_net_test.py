@@ -1,9 +1,12 @@
 """From a page to a notification in three replicas that are both halves, each in a network namespace. While an alert is pending, something
 happens to the replica that would tell it: each time it is told once, and so is its end. Needs root, ip and nft."""
-# build: release
 import contextlib
 
+import pytest
+
 from net_cluster_lib import *
+
+pytestmark = pytest.mark.release
 
 CONFIG = """
 global: {{scrape_interval: 1s, evaluation_interval: 1s, external_labels: {{replica: "${{REPLICA}}"}}}}
@@ -60,7 +63,7 @@ def cluster(*flags, pending="5s"):
         c.end()
 
 
-def each_event_is_told_once_and_so_is_its_end():
+def test_each_event_is_told_once_and_so_is_its_end():
     with cluster() as c:
         first = c.nodes[0]
         events = {  # what happens, and what ends it once the alert has been told
@@ -86,7 +89,7 @@ def each_event_is_told_once_and_so_is_its_end():
         assert all(told(event) == ["firing", "resolved"] for event in events), {event: told(event) for event in events}
 
 
-def a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others():
+def test_a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others():
     """Only the sleeper's rule knows the alert, as when the others have just been restarted. Their copies run out before its own."""
     with cluster("--rules.alert.resend-delay=5s") as c:
         *others, sleeper = c.nodes
@@ -109,7 +112,7 @@ def a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_oth
         assert told() == ["firing", "resolved"], told()
 
 
-def a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
+def test_a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
     """What its rules told lasts 16 s, and they are pending for 25: by default four minutes, and often five."""
     with cluster("--rules.alert.resend-delay=4s", pending="25s") as c:
         def told():
@@ -126,7 +129,7 @@ def a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew():
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
 
 
-def and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out():
+def test_and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out():
     """It would inhibit for four minutes more."""
     with cluster(pending="0s") as c:
         Page.event, Page.hidden_from = "upgrade", ()
@@ -141,7 +144,7 @@ def and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out():
         wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
 
 
-def a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.stop):
+def test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.stop):
     """Its own rule ends, as it sees nothing any more. The others would not speak again for minutes."""
     with cluster(pending="0s") as c:
         first = c.nodes[0]
@@ -156,11 +159,11 @@ def a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.
         assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.ask("GET", "/api/v2/alerts"), c.sink.bodies()
 
 
-def so_does_one_that_was_killed_and_not_missed():
-    a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.kill)
+def test_so_does_one_that_was_killed_and_not_missed():
+    test_a_replica_that_is_back_learns_who_else_says_that_an_alert_fires(end=Replica.kill)
 
 
-def what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed():
+def test_what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed():
     """The new process has never seen the alert, and tells no end. The old one's word would last for four minutes."""
     with cluster(pending="0s") as c:
         last = c.nodes[-1]
@@ -172,7 +175,7 @@ def what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_misse
         wait_for("its end is told", lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"], 60, 0.1)
 
 
-def a_rule_that_a_reload_removes_has_no_say_any_more():
+def test_a_rule_that_a_reload_removes_has_no_say_any_more():
     """A rollout has reached two replicas when the alert ends: on one the group has another name, on the other the rule."""
     with cluster(pending="0s") as c:
         def told():
@@ -187,10 +190,3 @@ def a_rule_that_a_reload_removes_has_no_say_any_more():
         assert told() == ["firing"] and all(n.ask("GET", "/api/v2/alerts") for n in c.nodes), told()
         Page.event = None
         wait_for("its end is told", lambda: told() == ["firing", "resolved"], 60, 0.1)
-
-
-if __name__ == "__main__":
-    main([each_event_is_told_once_and_so_is_its_end, a_sleeper_with_the_last_resend_does_not_page_again_what_ran_out_with_the_others,
-          a_rolling_restart_does_not_end_an_alert_whose_for_begins_anew, and_one_that_ends_while_it_is_pending_on_all_does_not_wait_to_run_out,
-          a_replica_that_is_back_learns_who_else_says_that_an_alert_fires, so_does_one_that_was_killed_and_not_missed,
-          what_a_killed_replica_said_dies_with_it_though_it_is_back_before_it_is_missed, a_rule_that_a_reload_removes_has_no_say_any_more])

@@ -1,11 +1,14 @@
 """Rules of tocsin itself: from a scraped page to one notification, alone and in a pair of which one half sees nothing."""
-# build: release
 import http.server
 import os
 import threading
 import time
 
+import pytest
+
 from harness import *
+
+pytestmark = pytest.mark.release
 
 CONFIG = """
 global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s, external_labels: {cluster: c, replica: "%(name)s"}}
@@ -67,7 +70,7 @@ def told(sink):
     return [b["status"] for b in sink.bodies()]
 
 
-def a_rule_fires_and_ends_with_one_notification_each():
+def test_a_rule_fires_and_ends_with_one_notification_each():
     sink = Sink()
     server = start("alone", sink)
     server.page.value = 75
@@ -85,7 +88,7 @@ def a_rule_fires_and_ends_with_one_notification_each():
     wait_for("its end is told", lambda: told(sink) == ["firing", "resolved"], 20)
 
 
-def a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
+def test_a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
     sink, ports = Sink(), [free_port(), free_port()]
     pair = [start(f"r{i}", sink, [f"--cluster.peer=127.0.0.1:{ports[1 - i]}", f"--cluster.peer-name=r{i}", "--cluster.peer-timeout=1s",
                                   "--cluster.settle-timeout=5s"], f"127.0.0.1:{ports[i]}", resend="1m") for i in range(2)]
@@ -105,7 +108,7 @@ def a_replica_that_sees_nothing_does_not_end_what_the_other_sees():
     wait_for("its end is told", lambda: told(sink) == ["firing", "resolved"], 20)
 
 
-def a_replica_that_is_gone_has_no_say_though_it_also_told_by_http():
+def test_a_replica_that_is_gone_has_no_say_though_it_also_told_by_http():
     sink, mesh = Sink(), f"127.0.0.1:{free_port()}"
     flags = ["--cluster.peer-timeout=1s", "--cluster.settle-timeout=1s"]
     stays = start("stays", sink, flags, mesh)
@@ -120,7 +123,7 @@ def a_replica_that_is_gone_has_no_say_though_it_also_told_by_http():
     wait_for("its end is told", lambda: told(sink)[-1] == "resolved", 30)
 
 
-def a_link_to_nothing_is_a_file_that_cannot_be_read():
+def test_a_link_to_nothing_is_a_file_that_cannot_be_read():
     """Not a file that is absent: rules would be gone in silence, and a discovery would drop its targets."""
     at = scratch()
     os.symlink("nothing", os.path.join(at, "rules.yml"))
@@ -128,9 +131,3 @@ def a_link_to_nothing_is_a_file_that_cannot_be_read():
         f.write("rule_files: [rules.yml]\n")
     got = run([TOCSIN, "--config.check", f"--config.file={at}/p.yml"])
     assert got[0] == 1 and "rules.yml: no such file" in got[2], got
-
-
-if __name__ == "__main__":
-    main([a_link_to_nothing_is_a_file_that_cannot_be_read,
-          a_rule_fires_and_ends_with_one_notification_each, a_replica_that_sees_nothing_does_not_end_what_the_other_sees,
-          a_replica_that_is_gone_has_no_say_though_it_also_told_by_http])

@@ -9,6 +9,8 @@ import time
 import urllib.parse
 import zlib
 
+import pytest
+
 from harness import *
 from local_servers import Authority, server_tls, text_of, write
 from net_lib import bind, need_own_mounts, own_mounts
@@ -134,7 +136,7 @@ def resident(server):
         return next(int(line.split()[1]) for line in f if line.startswith("VmRSS")) / 1024
 
 
-def hostile_targets_harm_nobody():
+def test_hostile_targets_harm_nobody():
     exporter = Exporter({"good": good, "many": many, **HOSTILE})
     jobs = job("good", [f"127.0.0.1:{exporter.port}"], "metrics_path: /good\n  ")
     for name in HOSTILE:
@@ -158,7 +160,7 @@ def hostile_targets_harm_nobody():
     exporter.socket.close()
 
 
-def long_pages_are_unpacked_and_endless_ones_not_begun():
+def test_long_pages_are_unpacked_and_endless_ones_not_begun():
     def gzipped(text):
         body = zlib.compress(text, 1, 31)
         return lambda c: answer(c, body, b"Content-Encoding: gzip\r\n")
@@ -172,7 +174,7 @@ def long_pages_are_unpacked_and_endless_ones_not_begun():
     exporter.socket.close()
 
 
-def dead_targets_delay_nobody():
+def test_dead_targets_delay_nobody():
     exporter = Exporter({"metrics": good})
     silent = socket.create_server(("127.0.0.1", 0), backlog=1024)  # takes connections, and nothing else
     dead = [f"127.0.0.{i % 250 + 1}:{silent.getsockname()[1] if i % 250 == 0 else free_port()}" for i in range(200)]
@@ -189,9 +191,9 @@ def dead_targets_delay_nobody():
     exporter.socket.close()
 
 
-def a_silent_name_server_and_a_pipe_hold_up_nobody():
+def test_a_silent_name_server_and_a_pipe_hold_up_nobody():
     if run(["unshare", "--mount", "true"])[0] != 0:
-        raise Skip("no mount namespace")
+        pytest.skip("no mount namespace")
     exporter, folder, address = Exporter({"metrics": good}), scratch(), f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     with open(f"{folder}/resolv.conf", "w", encoding="ascii") as f:
         f.write(f"nameserver {address}\noptions timeout:30 attempts:5\n")
@@ -234,7 +236,7 @@ def pages_though_scrapes_give_way(exporter, server, sink):
     assert server.output().count("Descriptors run short") == 1 and "Notify attempt failed" not in server.output(), server.output()
 
 
-def hanging_targets_leave_descriptors_to_paging():
+def test_hanging_targets_leave_descriptors_to_paging():
     """The sound one hangs, too, when it is first asked: it has to get in again."""
     exporter = Exporter({"metrics": lambda c: good(c) if len(exporter.asked) > 1 else c.recv(1)})
     with socket.create_server(("127.0.0.1", 0), backlog=4096) as silent:
@@ -243,7 +245,7 @@ def hanging_targets_leave_descriptors_to_paging():
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs))
 
 
-def names_without_an_answer_leave_descriptors_to_paging():
+def test_names_without_an_answer_leave_descriptors_to_paging():
     need_own_mounts()
     exporter, address = Exporter({"metrics": good}), f"127.55.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     resolv = write(scratch() + "/resolv.conf", f"nameserver {address}\noptions timeout:3 attempts:1\n")
@@ -253,14 +255,14 @@ def names_without_an_answer_leave_descriptors_to_paging():
         pages_though_scrapes_give_way(exporter, *with_few_files(jobs, lambda: (own_mounts(), bind(resolv, "/etc/resolv.conf"))))
 
 
-def more_sound_targets_than_descriptors_are_all_up():
+def test_more_sound_targets_than_descriptors_are_all_up():
     exporter = Exporter({"metrics": good})
     groups = [{"targets": [f"127.0.0.1:{exporter.port}"], "labels": {"n": str(n)}} for n in range(FEW_FILES)]
     server, _ = with_few_files(f"- {{job_name: j, scrape_interval: 3s, scrape_timeout: 3s, static_configs: {json.dumps(groups)}}}")
     wait_for("all are up", lambda: [t["health"] for t in targets_of(server, "j")] == ["up"] * len(groups), 30, 0.5)
 
 
-def name_servers_are_tried_in_turn_however_they_are_written():
+def test_name_servers_are_tried_in_turn_however_they_are_written():
     """The first is no address. The second is IPv4 written as IPv6, cuts its answer short, and hangs up on TCP. The third answers."""
     need_own_mounts()
     address = f"127.54.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
@@ -283,7 +285,7 @@ def name_servers_are_tried_in_turn_however_they_are_written():
     assert server.stop() == 0 and "nowhere:53 is no address" in server.output() and "EOF" in server.output(), server.output()
 
 
-def a_target_that_explodes_loses_only_its_new_series():
+def test_a_target_that_explodes_loses_only_its_new_series():
     exporter = Exporter({"metrics": lambda c: answer(c, b"a 1\nb 1\n" + b"".join(
         b"c{n=\"%d\"} 1\n" % n for n in (range(1000) if len(exporter.asked) > 2 else ())))})
     server = Server(CONFIG % job("j", [f"127.0.0.1:{exporter.port}"], "series_limit: 10\n  "),
@@ -296,7 +298,7 @@ def a_target_that_explodes_loses_only_its_new_series():
     exporter.socket.close()
 
 
-def failures_are_written_to_their_file():
+def test_failures_are_written_to_their_file():
     folder = scratch()
     config = CONFIG % job("dead", [f"127.0.0.1:{free_port()}"], "scrape_failure_log_file: failed.log\n  ")
     server = Server(config, extra=["--storage.tsdb.path=" + folder])
@@ -335,7 +337,7 @@ def expect_errors(cases):
     assert not wrong, wrong
 
 
-def certificates_are_judged_as_by_go():
+def test_certificates_are_judged_as_by_go():
     ca = Authority("exporters")
     plain, wild = ca.issue("plain"), server_tls(ca.issue("wild", "DNS:*.monitoring"))
     unnamed = server_tls(ca.issue("localhost", None))
@@ -359,7 +361,7 @@ def certificates_are_judged_as_by_go():
     ])
 
 
-def answers_are_taken_and_told_as_by_go():
+def test_answers_are_taken_and_told_as_by_go():
     tls, unchecked = server_tls(Authority("exporters").issue("plain")), {"tls_config": {"insecure_skip_verify": True}}
     head = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n"
     answers = [
@@ -374,7 +376,7 @@ def answers_are_taken_and_told_as_by_go():
     expect_errors([(last(text), *way, error) for text, error in answers for way in ways])
 
 
-def a_replica_marks_what_ended_while_it_was_away():
+def test_a_replica_marks_what_ended_while_it_was_away():
     body = [b"stays 1\ngoes 1\n"]
     exporter = Exporter({"metrics": lambda connection: answer(connection, body[0])})
     config = CONFIG % f"- {{job_name: j, static_configs: [{{targets: ['127.0.0.1:{exporter.port}']}}]}}"
@@ -396,12 +398,3 @@ def a_replica_marks_what_ended_while_it_was_away():
         wait_for("a scrape after the first is stored", lambda: has(server, "sum_over_time((stays == 2)[1m:500ms]) > 8"), 20)
     assert not has(replica, "goes") and has(replica, "stays")
     assert has(single, "goes")  # as in Prometheus
-
-
-if __name__ == "__main__":
-    main([a_replica_marks_what_ended_while_it_was_away,
-          hostile_targets_harm_nobody, dead_targets_delay_nobody, a_target_that_explodes_loses_only_its_new_series,
-          long_pages_are_unpacked_and_endless_ones_not_begun, failures_are_written_to_their_file,
-          name_servers_are_tried_in_turn_however_they_are_written, hanging_targets_leave_descriptors_to_paging,
-          names_without_an_answer_leave_descriptors_to_paging, more_sound_targets_than_descriptors_are_all_up,
-          a_silent_name_server_and_a_pipe_hold_up_nobody, certificates_are_judged_as_by_go, answers_are_taken_and_told_as_by_go])

@@ -1,5 +1,3 @@
-#!/usr/bin/env python3
-# build: release
 """docs/security.md says who can do what at which port, and names a test for each claim: here are those that need real processes, and
 the one that finds a claim whose test is gone."""
 import base64
@@ -9,11 +7,15 @@ import resource
 import select
 import urllib.parse
 
+import pytest
+
 from cluster_lib import certificates
 from harness import *
 from local_servers import Authority, text_of, write
 from protobuf_lib import field, varint
 from tsdb_lib import write_request
+
+pytestmark = pytest.mark.release
 
 QUIET = "route: {receiver: none, group_wait: 1h}\nreceivers: [{name: none}]\n"
 SECRET = "$2b$04$wdTr0JedUidnsnE0pDGl/e/Rn/9VBv738dlYNb0PgK3niRbJU8q.C"  # bcrypt of "secret", cost 4
@@ -67,7 +69,7 @@ def exchange(a, b):
         wait_for("silences cross", lambda member=member: {"FromA", "FromB"} <= member.names("silences"))
 
 
-def a_password_on_the_web_port_closes_the_mesh_for_alerts():
+def test_a_password_on_the_web_port_closes_the_mesh_for_alerts():
     a = Member(web=with_password())
     b = Member(a)
     assert "The cluster has no secret" in a.output() and "level=WARN" in a.output()
@@ -76,14 +78,14 @@ def a_password_on_the_web_port_closes_the_mesh_for_alerts():
     assert a.names() == {"FromA"} and b.names() == {"FromB"}
 
 
-def an_open_mesh_can_be_closed_for_alerts_without_a_password():
+def test_an_open_mesh_can_be_closed_for_alerts_without_a_password():
     a = Member(extra=["--cluster.require-secret"])
     exchange(a, b := Member(a))
     time.sleep(0.5)
     assert a.names() == {"FromA"} and b.names() == {"FromB"}
 
 
-def members_that_share_a_key_exchange_alerts_behind_passwords():
+def test_members_that_share_a_key_exchange_alerts_behind_passwords():
     web, key = with_password(), "--cluster.secret-key-file=" + key_file()
     a = Member(web=web, extra=[key])
     b = Member(a, web=web, extra=[key])
@@ -93,7 +95,7 @@ def members_that_share_a_key_exchange_alerts_behind_passwords():
     assert "no secret" not in a.output()
 
 
-def who_has_no_key_is_no_member():
+def test_who_has_no_key_is_no_member():
     a = Member(extra=["--cluster.secret-key-file=" + key_file()])
     b = Member(a, extra=["--cluster.secret-key-file=" + key_file()])
     a.tell("FromA")
@@ -101,7 +103,7 @@ def who_has_no_key_is_no_member():
     assert a.members() == b.members() == 1 and not b.names("silences")
 
 
-def thousands_of_connects_silence_nobody():
+def test_thousands_of_connects_silence_nobody():
     server = Server(QUIET, preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024)))
     for _ in range(2):
         held = []
@@ -118,7 +120,7 @@ def thousands_of_connects_silence_nobody():
     assert server.stop() == 0
 
 
-def a_changed_password_counts_whatever_the_file_s_time_says():
+def test_a_changed_password_counts_whatever_the_file_s_time_says():
     web = with_password(OTHER)
     server = Server(QUIET, extra=[f"--web.config.file={web}"], wait=False)
     wait_for("it answers", lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 401)
@@ -131,7 +133,7 @@ def a_changed_password_counts_whatever_the_file_s_time_says():
     wait_for("the new one counts", lambda: call(server.port, "GET", "/-/healthy", headers=ADMIN)[0] == 200, 5)
 
 
-def a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
+def test_a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
     sink = Sink()
     config = ("route: {receiver: r, group_by: [alertname], group_wait: 0s, group_interval: 100ms}\n"
               f"receivers: [{{name: r, webhook_configs: [{{url: '{sink.url}'}}]}}]\n")
@@ -144,7 +146,7 @@ def a_group_with_a_huge_label_is_told_once_and_the_server_starts_again():
     Server(config, storage=server.folder)
 
 
-def the_expressions_of_a_request_are_bounded_together():
+def test_the_expressions_of_a_request_are_bounded_together():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     one = 'a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"'
     for path, name, values in [("/api/v2/alerts", "filter", lambda n: [one] * n),
@@ -155,7 +157,7 @@ def the_expressions_of_a_request_are_bounded_together():
             assert call(server.port, "GET", path + "?" + urllib.parse.urlencode({name: values(n)}, True))[0] == status, (path, n)
 
 
-def the_password_of_a_remote_is_not_in_warnings():
+def test_the_password_of_a_remote_is_not_in_warnings():
     sink = Sink(answer=lambda *_: 400)
     server = Server(QUIET + f"remote_read: [{{url: '{sink.url.replace('//', '//u:hidden@')}', read_recent: true}}]\n",
                     extra=["--storage.tsdb.path=" + scratch()])
@@ -163,7 +165,7 @@ def the_password_of_a_remote_is_not_in_warnings():
     assert "u:xxxxx@" in warnings[0] and "hidden" not in warnings[0], warnings
 
 
-def passwords_in_urls_are_not_shown():
+def test_passwords_in_urls_are_not_shown():
     sink = Sink(answer=lambda *_: 200)
     url = sink.url.replace("//", "//u:hidden@")
     server = Server(QUIET + f"global: {{pagerduty_url: '{url}'}}\nscrape_configs: [{{job_name: j, http_sd_configs: [{{url: '{url}'}}], "
@@ -175,7 +177,7 @@ def passwords_in_urls_are_not_shown():
     assert "hidden" not in server.output()
 
 
-def a_refusal_that_quotes_a_secret_url_does_not_show_it():
+def test_a_refusal_that_quotes_a_secret_url_does_not_show_it():
     class Quoting(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))
@@ -191,7 +193,7 @@ def a_refusal_that_quotes_a_secret_url_does_not_show_it():
     assert "hidden" not in server.output() and b"hidden" not in call(server.port, "GET", "/api/v2/tocsin/events")[2]
 
 
-def a_refusal_that_quotes_credentials_does_not_show_them():
+def test_a_refusal_that_quotes_credentials_does_not_show_them():
     sent = []
 
     class Quoting(http.server.BaseHTTPRequestHandler):
@@ -230,7 +232,7 @@ def a_refusal_that_quotes_credentials_does_not_show_them():
     assert "GenieKey xxxxxxxx " in shown
 
 
-def a_user_s_name_may_be_any_bytes():
+def test_a_user_s_name_may_be_any_bytes():
     server = Server(QUIET, extra=["--web.user-header=X-User", "--web.user-header-from=127.0.0.1"])
     assert call(server.port, "POST", "/api/v2/silences", silence({"a": "b"}), {"X-User": b"Ren\xe9"})[0] == 200
     assert get_json(server.port, "/api/v2/silences")[0]["createdBy"] == "Ren\ufffd"
@@ -259,7 +261,7 @@ def unpacked(packet):
     return b"".join(out)
 
 
-def rules_do_not_leave_by_a_mesh_without_a_secret():
+def test_rules_do_not_leave_by_a_mesh_without_a_secret():
     a = Member(web=with_password(), extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()], config=QUIET + "scrape_configs: []\n")
     with socket.socket(type=socket.SOCK_DGRAM) as stranger:
         stranger.bind(("127.0.0.1", 0))
@@ -285,14 +287,14 @@ def gossip_silences(to, values, kind=0):
         peer.sendto(b"\x08" + field(1, "sil") + field(2, b"".join(varint(len(r)) + r for r in records)), ("127.0.0.1", to.mesh))
 
 
-def costly_silences_of_one_packet_are_merged_between_other_work():
+def test_costly_silences_of_one_packet_are_merged_between_other_work():
     a = Member()
     gossip_silences(a, {str(i): f"{i}a{{0,1000}}b{{0,1000}}c{{0,1000}}d{{0,1000}}" for i in range(200)}, kind=1)
     assert len(wait_for("the first are there", lambda: a.names("silences"))) < 200
     a.kill()
 
 
-def a_silence_of_a_peer_is_ended_whatever_its_id():
+def test_a_silence_of_a_peer_is_ended_whatever_its_id():
     gossip_silences(a := Member(), {"no/uuid": "b"})
     wait_for("it is taken", lambda: a.names("silences"))
     assert a.ask("DELETE", "/api/v2/silence/no%2Fuuid")[0] == 200
@@ -300,7 +302,7 @@ def a_silence_of_a_peer_is_ended_whatever_its_id():
     assert a.ask("DELETE", "/api/v2/silence/other")[0] == a.ask("GET", "/api/v2/silence/other")[0] == 422
 
 
-def odd_alerts_of_rules_keep_no_others_from_peers():
+def test_odd_alerts_of_rules_keep_no_others_from_peers():
     b = Member()
     a = Member(b, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()],
                config=QUIET + "alerting: {alert_relabel_configs: [{source_labels: [alertname], regex: Bare, target_label: alertname, replacement: ''}]}\n")
@@ -311,7 +313,7 @@ def odd_alerts_of_rules_keep_no_others_from_peers():
     assert a.names() == {"Cut", "Whole"}
 
 
-def a_page_of_another_site_sets_no_rules():
+def test_a_page_of_another_site_sets_no_rules():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch(), "--ruler.path=" + scratch()])
     for path, headers, status in [("/config/v1/rules/n", {"Sec-Fetch-Site": "cross-site"}, 403), ("/api/v1/rules/n", {"Origin": "http://other"}, 403),
                                   ("/config/v1/rules/n", {"Origin": "null"}, 403), ("/config/v1/rules/%ff", {}, 400),
@@ -321,7 +323,7 @@ def a_page_of_another_site_sets_no_rules():
         assert got == status, (path, headers, got)
 
 
-def the_selectors_of_a_querier_s_request_are_bounded_together():
+def test_the_selectors_of_a_querier_s_request_are_bounded_together():
     port = free_port()
     querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}"])
     wait_for("ready", lambda: call(port, "GET", "/-/ready")[0] == 200)
@@ -333,7 +335,7 @@ def the_selectors_of_a_querier_s_request_are_bounded_together():
     querier.stop()
 
 
-def certificates_that_a_plain_port_cannot_ask_for_let_nobody_in():
+def test_certificates_that_a_plain_port_cannot_ask_for_let_nobody_in():
     web, ca = with_password(), Authority("one")
     a, (crt, key) = Member(web=web), ca.issue("server")
     with open(web + ".new", "w", encoding="utf-8") as f:
@@ -342,7 +344,7 @@ def certificates_that_a_plain_port_cannot_ask_for_let_nobody_in():
     assert call(a.port, "GET", "/api/v2/alerts")[0] == 500
 
 
-def who_guesses_learns_nothing_from_remembered_passwords():
+def test_who_guesses_learns_nothing_from_remembered_passwords():
     server = Member(web=with_password())
 
     def send(credentials, source):
@@ -357,7 +359,7 @@ def who_guesses_learns_nothing_from_remembered_passwords():
     server.kill()
 
 
-def the_grpc_port_leaves_descriptors_to_the_others():
+def test_the_grpc_port_leaves_descriptors_to_the_others():
     port = free_port()
     server = Server(QUIET + "global: {external_labels: {a: b}}\n", extra=["--storage.tsdb.path=" + scratch(), f"--grpc-address=127.0.0.1:{port}"],
                     preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (512, 512)))
@@ -371,7 +373,7 @@ def the_grpc_port_leaves_descriptors_to_the_others():
 COSTLY = "[ab]*a" + "[ab]{999}" * 10
 
 
-def a_costly_expression_is_not_tried_on_a_huge_label():
+def test_a_costly_expression_is_not_tried_on_a_huge_label():
     """Tried, it would take minutes, and one of the two operators would match."""
     server = Server(QUIET)
     huge = os.urandom(1000000).translate(b"ab" * 128).decode()
@@ -393,7 +395,7 @@ def a_costly_expression_is_not_tried_on_a_huge_label():
         assert set(listed(filter=matcher)) == names, matcher[:20]
 
 
-def a_costly_filter_takes_turns_with_other_requests():
+def test_a_costly_filter_takes_turns_with_other_requests():
     server = Server(QUIET)
     post_alerts(server.port, *[alert(str(i), {"x": os.urandom(4000).translate(b"ab" * 128).decode()}) for i in range(2000)])
     path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": f'x=~"{COSTLY}"'})
@@ -423,7 +425,7 @@ def query(server, text):
     return status, body.decode()
 
 
-def the_matchers_of_a_selector_are_bounded():
+def test_the_matchers_of_a_selector_are_bounded():
     server = with_a_store("--web.enable-remote-write-receiver")
     assert push(server, {"a": "b"}) == 204
     for matcher, most, refusal in ('a!="%d"', 4095, "more than 4096 matchers"), ('a!~"%d.*"', 256, "more than 256 matchers that search"):
@@ -432,7 +434,7 @@ def the_matchers_of_a_selector_are_bounded():
             assert got[0] == status and text in got[1], (matcher, n, got)
 
 
-def hundreds_of_costly_requests_leave_the_workers_free():
+def test_hundreds_of_costly_requests_leave_the_workers_free():
     server = Server(QUIET)
     path = "/api/v2/alerts?" + urllib.parse.urlencode({"filter": ['a=~"(?i)[\u0100-\U00010fff]\\\\pL{20}%d"' % i for i in range(200)]}, True)
     assert call(server.port, "GET", path, timeout=60)[0] == 400
@@ -446,7 +448,7 @@ def hundreds_of_costly_requests_leave_the_workers_free():
     server.kill()
 
 
-def a_deep_query_is_formatted_in_one_pass():
+def test_a_deep_query_is_formatted_in_one_pass():
     server = with_a_store()
     wide = "label_join(m" + ',"a"' * 1000 + ")"
     for text, status in (("abs(" * 990 + 'm{a="' + "\x01" * 300000 + '"}' + ")" * 990, 200), ('m{a="' + "\x01" * 300000 + '"}' + "+1" * 990, 200),
@@ -456,7 +458,7 @@ def a_deep_query_is_formatted_in_one_pass():
         assert got[0] == status and (status == 200 or b"formatted, it has more than" in got[2]), (got[0], got[2][:200])
 
 
-def label_replace_is_bounded_like_a_selector():
+def test_label_replace_is_bounded_like_a_selector():
     server = with_a_store()
     one = "".join(c + "{0,1000}" for c in "abcdefgh")
     for n, status in (1, 200), (4, 400):
@@ -467,7 +469,7 @@ def label_replace_is_bounded_like_a_selector():
     assert "too long for the regular expression" in query(server, f'label_replace({long}, "y", "", "x", "{COSTLY}")')[1]
 
 
-def the_expressions_of_a_posted_group_are_bounded_together():
+def test_the_expressions_of_a_posted_group_are_bounded_together():
     def group(n, expr):
         return {"name": "g", "interval": "1h", "rules": [{"record": f"r{i}", "expr": expr} for i in range(n)]}
     costly = 'm{a=~"' + "".join(c + "{0,1000}" for c in "abcdefgh") + '"}'
@@ -477,7 +479,7 @@ def the_expressions_of_a_posted_group_are_bounded_together():
         assert got == status and (b"too large together" in body) == (status == 400), (n, got, body[:300])
 
 
-def endless_templates_hold_up_neither_changes_nor_the_stop():
+def test_endless_templates_hold_up_neither_changes_nor_the_stop():
     log = scratch() + "/queries"
     server = with_a_store("--web.enable-lifecycle", config=QUIET + f"global: {{query_log_file: {log}}}\n")
 
@@ -498,7 +500,7 @@ def endless_templates_hold_up_neither_changes_nor_the_stop():
 
 # ---- what the page says beside its tables of attempts ----
 
-def an_open_port_offers_all_but_what_needs_a_flag():
+def test_an_open_port_offers_all_but_what_needs_a_flag():
     server = Server(QUIET, extra=["--storage.tsdb.path=" + scratch()])
     post_alerts(server.port, alert("A"))
     post_silence(server.port, silence({"a": "b"}))
@@ -510,7 +512,7 @@ def an_open_port_offers_all_but_what_needs_a_flag():
         assert call(server.port, "POST", path)[0] == status, path
 
 
-def who_has_a_password_may_do_all_also_from_another_site():
+def test_who_has_a_password_may_do_all_also_from_another_site():
     server = Member(web=with_password(), extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle", "--web.enable-admin-api",
                                                 "--web.enable-remote-write-receiver"])
     browser = {**ADMIN, "Sec-Fetch-Site": "cross-site", "Origin": "http://other"}
@@ -519,7 +521,7 @@ def who_has_a_password_may_do_all_also_from_another_site():
         assert [call(server.port, "POST", path, headers=h)[0] for h in ({}, browser)] == [401, status], path
 
 
-def a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
+def test_a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
     port = free_port()
     querier = Process([TOCSIN, "query", f"--http-address=127.0.0.1:{port}", f"--grpc-address=127.0.0.1:{free_port()}",
                        "--http.config=" + with_password()], env={"TOCSIN_SANDBOX": "true"})
@@ -527,7 +529,7 @@ def a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox():
     assert call(port, "GET", "/api/v1/labels")[0] == 401 and "sandbox" not in querier.output()
 
 
-def the_grpc_port_asks_for_no_password():
+def test_the_grpc_port_asks_for_no_password():
     port, grpc = free_port(), free_port()
     server = Member(web=with_password(), config=QUIET + "global: {external_labels: {a: b}}\n",
                     extra=["--storage.tsdb.path=" + scratch(), f"--grpc-address=127.0.0.1:{grpc}", "--web.enable-remote-write-receiver"])
@@ -536,7 +538,7 @@ def the_grpc_port_asks_for_no_password():
     wait_for("a stranger's querier has it", lambda: b'"told":"all"' in call(port, "GET", "/api/v1/query?query=m")[2])
 
 
-def replicas_are_not_asked_over_tls():
+def test_replicas_are_not_asked_over_tls():
     crt, key = Authority("one").issue("server")
     code, _, err = run([TOCSIN, "--config.check", "--config.file=" + write(scratch() + "/c.yml", QUIET + "scrape_configs: []\n"),
                         "--storage.tsdb.path=" + scratch(), "--query.replica-label=r", "--grpc-address=127.0.0.1:1",
@@ -544,7 +546,7 @@ def replicas_are_not_asked_over_tls():
     assert code == 1 and "without TLS" in err, err
 
 
-def client_certificates_close_the_mesh_and_tls_alone_does_not():
+def test_client_certificates_close_the_mesh_and_tls_alone_does_not():
     web, mutual = with_password(), certificates(scratch())
     a = Member(web=web, extra=["--cluster.tls-config=" + mutual])
     b = Member(a, web=web, extra=["--cluster.tls-config=" + mutual])
@@ -559,7 +561,7 @@ def client_certificates_close_the_mesh_and_tls_alone_does_not():
     assert "no secret" not in a.output() and "no secret" in stranger.output()
 
 
-def keys_are_rotated_by_reloads():
+def test_keys_are_rotated_by_reloads():
     old, new = text_of(key_file()), text_of(key_file())
     files = [write(scratch() + "/keys", old) for _ in range(2)]
     a = Member(extra=["--cluster.secret-key-file=" + files[0]])
@@ -577,7 +579,7 @@ def keys_are_rotated_by_reloads():
     wait_for("the new key alone lets in", lambda: a.members() == 3)
 
 
-def elections_do_not_travel_by_a_mesh_without_a_secret():
+def test_elections_do_not_travel_by_a_mesh_without_a_secret():
     """With the alert half's mesh, and with the one that the tracker has where there is no alert half."""
     def node(config, *others, **how):
         data = scratch()
@@ -598,7 +600,7 @@ def elections_do_not_travel_by_a_mesh_without_a_secret():
         assert b"Own" not in a.elections()
 
 
-def the_web_configuration_counts_at_once_for_the_mesh_too():
+def test_the_web_configuration_counts_at_once_for_the_mesh_too():
     web = write(scratch() + "/web.yml", "")
     a = Member(web=web)
     b = Member(a)
@@ -612,7 +614,7 @@ def the_web_configuration_counts_at_once_for_the_mesh_too():
     assert "Later" not in a.names()
 
 
-def secrets_are_hidden_and_what_is_none_is_shown():
+def test_secrets_are_hidden_and_what_is_none_is_shown():
     sink = Sink(answer=lambda *_: 400)
     config = (QUIET.replace("{name: none}", "{name: none, webhook_configs: [{url: 'http://h/hidden', http_config: {bearer_token: hidden}}]}") +
               f"remote_write: [{{url: 'http://shown1@127.0.0.1:1/shown2?shown3', headers: {{X-A: shown4}}}}]\n"
@@ -632,7 +634,7 @@ def secrets_are_hidden_and_what_is_none_is_shown():
     assert b"pasword_quoted" in call(server.port, "POST", "/-/reload")[2]
 
 
-def the_data_directory_is_as_open_as_the_umask_and_its_links():
+def test_the_data_directory_is_as_open_as_the_umask_and_its_links():
     folder, outside = scratch(), scratch()
     kept, through = write(outside + "/kept", "x"), write(outside + "/through", "")
     os.makedirs(folder + "/data")
@@ -651,37 +653,15 @@ def the_data_directory_is_as_open_as_the_umask_and_its_links():
     assert os.stat(folder + "/data/alerts").st_mode & 0o777 == 0o640
 
 
-def the_unit_and_the_image_ask_for_the_sandbox():
+def test_the_unit_and_the_image_ask_for_the_sandbox():
     assert "\nEnvironment=TOCSIN_SANDBOX=true\n" in text_of(ROOT + "/deploy/systemd/tocsin.service")
     assert "\nENV TOCSIN_SANDBOX=true\n" in text_of(ROOT + "/deploy/Dockerfile")
 
 
-def every_test_that_the_page_names_exists():
+def test_every_test_that_the_page_names_exists():
     with open(os.path.join(ROOT, "docs", "security.md"), encoding="utf-8") as f:
         named = re.findall(r"`(\w+(?=` \|$)|[a-z]+(?:_[a-z0-9]+){3,})`", f.read(), re.M)
     paths = [p for kind in ("c", "py") for p in glob.glob(os.path.join(ROOT, "tests", "**", "*_test." + kind), recursive=True)]
     tests = "".join(open(p, encoding="utf-8").read() for p in paths)
-    gone = set(named) - set(re.findall(r"^(?:def|static void) (\w+)\(", tests, re.M))
+    gone = set(named) - set(re.findall(r"^(?:def test_|static void )(\w+)\(", tests, re.M))
     assert len(named) > 20 and not gone, gone
-
-
-if __name__ == "__main__":
-    main([a_password_on_the_web_port_closes_the_mesh_for_alerts, an_open_mesh_can_be_closed_for_alerts_without_a_password,
-          members_that_share_a_key_exchange_alerts_behind_passwords, who_has_no_key_is_no_member, thousands_of_connects_silence_nobody,
-          a_changed_password_counts_whatever_the_file_s_time_says, a_group_with_a_huge_label_is_told_once_and_the_server_starts_again,
-          the_expressions_of_a_request_are_bounded_together, the_password_of_a_remote_is_not_in_warnings, passwords_in_urls_are_not_shown,
-          a_refusal_that_quotes_a_secret_url_does_not_show_it, a_refusal_that_quotes_credentials_does_not_show_them,
-          a_user_s_name_may_be_any_bytes, rules_do_not_leave_by_a_mesh_without_a_secret, a_silence_of_a_peer_is_ended_whatever_its_id,
-          odd_alerts_of_rules_keep_no_others_from_peers, a_page_of_another_site_sets_no_rules, the_selectors_of_a_querier_s_request_are_bounded_together,
-          certificates_that_a_plain_port_cannot_ask_for_let_nobody_in, who_guesses_learns_nothing_from_remembered_passwords,
-          costly_silences_of_one_packet_are_merged_between_other_work, the_grpc_port_leaves_descriptors_to_the_others,
-          a_costly_expression_is_not_tried_on_a_huge_label, the_matchers_of_a_selector_are_bounded, label_replace_is_bounded_like_a_selector,
-          a_costly_filter_takes_turns_with_other_requests, a_deep_query_is_formatted_in_one_pass,
-          hundreds_of_costly_requests_leave_the_workers_free,
-          the_expressions_of_a_posted_group_are_bounded_together, endless_templates_hold_up_neither_changes_nor_the_stop,
-          an_open_port_offers_all_but_what_needs_a_flag, who_has_a_password_may_do_all_also_from_another_site,
-          a_role_s_port_is_closed_by_its_own_flag_and_has_no_sandbox, the_grpc_port_asks_for_no_password, replicas_are_not_asked_over_tls,
-          client_certificates_close_the_mesh_and_tls_alone_does_not, keys_are_rotated_by_reloads, elections_do_not_travel_by_a_mesh_without_a_secret,
-          the_web_configuration_counts_at_once_for_the_mesh_too, secrets_are_hidden_and_what_is_none_is_shown,
-          the_data_directory_is_as_open_as_the_umask_and_its_links, the_unit_and_the_image_ask_for_the_sandbox,
-          every_test_that_the_page_names_exists])

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Blocks on their way into a bucket, by the server itself and by `tocsin sidecar` beside one. The bucket is a folder."""
 import json
 import os
@@ -6,7 +5,7 @@ import shutil
 import time
 
 from compact_test import HOUR, START, command, make_bucket, metas
-from harness import TOCSIN, Process, call, free_port, get_json, main, run, samples, scratch, wait_for
+from harness import TOCSIN, Process, call, free_port, get_json, run, samples, scratch, wait_for
 from s3_server import S3
 
 
@@ -48,7 +47,7 @@ def value_at(port, t, expression='m{n="0"}'):
     return float(found[0]["value"][1]) if found else None
 
 
-def a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back():
+def test_a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back():
     data, bucket, port = make_data(12), scratch(), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
     store = f"--objstore.config={json.dumps({'type': 'FILESYSTEM', 'config': {'directory': bucket}})}"
@@ -75,7 +74,7 @@ def a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back()
     assert third.p.wait(20) != 0 and "external_labels" in third.output(), third.output()
 
 
-def compaction_waits_for_the_uploads_of_somebody_else():
+def test_compaction_waits_for_the_uploads_of_somebody_else():
     data, port = make_data(12), free_port()
     blocks = {m for m in os.listdir(data) if os.path.exists(f"{data}/{m}/meta.json")}
     uploads = os.path.join(scratch(), "thanos.shipper.json")
@@ -89,7 +88,7 @@ def compaction_waits_for_the_uploads_of_somebody_else():
         assert process.stop() == 0, process.output()
 
 
-def a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
+def test_a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
     data, bucket, port, own = make_data(4), scratch(), free_port(), free_port()
     prometheus = server(data, port, "--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h", "--web.enable-lifecycle")
     wait_for("the server", ready(port))
@@ -117,7 +116,7 @@ def a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers():
     shutil.rmtree(data)
 
 
-def a_sidecar_whose_grpc_port_is_taken_fails():
+def test_a_sidecar_whose_grpc_port_is_taken_fails():
     port = free_port()
     server(scratch(), port)
     wait_for("the server", ready(port))
@@ -131,7 +130,7 @@ class Unlisted(S3):
         request.answer(403, b"<Error><Code>AccessDenied</Code></Error>")
 
 
-def uploaded_blocks_stay_until_they_are_found_in_the_bucket():
+def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
     data, s3, port = make_data(12), Unlisted(), free_port()
     process = server(data, port, f"--objstore.config={s3.config}", "--storage.tsdb.retention.time=4h", "--storage.tsdb.block-reload-interval=50ms")
     wait_for("the uploads", lambda: len(uploaded(s3.bucket())) == 6 and "cannot be listed" in process.output())
@@ -150,7 +149,7 @@ def oldest_first(folder):
     return sorted((m for m, _ in metas(folder)), key=lambda m: m["minTime"])
 
 
-def a_block_that_cannot_be_shipped_stays_and_hides_nothing():
+def test_a_block_that_cannot_be_shipped_stays_and_hides_nothing():
     data = make_data(12)
     stuck = oldest_first(data)[0]
     stuck["compaction"]["level"] = 2
@@ -162,7 +161,7 @@ def a_block_that_cannot_be_shipped_stays_and_hides_nothing():
     assert samples(port)["tocsin_shipper_blocks_waiting"] == 1
 
 
-def long_steps_find_what_the_samples_would_give():
+def test_long_steps_find_what_the_samples_would_give():
     bucket = make_bucket(2, step=60)
     meta = oldest_first(bucket)[0]
     with open(f"{bucket}/{meta['ulid']}/meta.json", "w", encoding="utf-8") as f:
@@ -175,7 +174,7 @@ def long_steps_find_what_the_samples_would_give():
     assert len(get_json(reader_of(bucket, scratch()), "/api/v1/series?match[]=m")["data"]) == 3
 
 
-def a_damaged_download_is_told_and_fetched_again():
+def test_a_damaged_download_is_told_and_fetched_again():
     bucket = make_bucket(2)
     with open(f"{bucket}/{oldest_first(bucket)[0]['ulid']}/index", "r+b", buffering=0) as index:
         whole, port = index.read(), reader_of(bucket, scratch())
@@ -193,15 +192,8 @@ class BreakingOff(S3):
         request.close_connection = True
 
 
-def a_remote_read_that_breaks_off_between_frames_is_not_whole():
+def test_a_remote_read_that_breaks_off_between_frames_is_not_whole():
     port = free_port()
     server(scratch(), port, sections=f"remote_read: [{{url: 'http://{BreakingOff().address}/', read_recent: true}}]")
     wait_for("the server", ready(port))
     assert get_json(port, "/api/v1/query?query=m").get("warnings")
-
-
-if __name__ == "__main__":
-    main([a_server_keeps_its_blocks_until_they_are_in_the_bucket_and_reads_them_back, compaction_waits_for_the_uploads_of_somebody_else,
-          a_sidecar_ships_reloads_and_is_ready_while_its_prometheus_answers, a_remote_read_that_breaks_off_between_frames_is_not_whole,
-          a_sidecar_whose_grpc_port_is_taken_fails, uploaded_blocks_stay_until_they_are_found_in_the_bucket,
-          a_block_that_cannot_be_shipped_stays_and_hides_nothing, long_steps_find_what_the_samples_would_give, a_damaged_download_is_told_and_fetched_again])

@@ -1,8 +1,11 @@
-"""Thousands of receivers that do not answer: nobody else waits for them, and they hold no more sockets than their share.
-# build: release"""
+"""Thousands of receivers that do not answer: nobody else waits for them, and they hold no more sockets than their share."""
 import resource
 
+import pytest
+
 from harness import *
+
+pytestmark = pytest.mark.release
 
 # The url is a template, so that groups of the slow receiver can have a host each in 127.0.0.0/8.
 CONFIG = """
@@ -38,7 +41,7 @@ class Silent:
 def raise_own_limit(files):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < files:
-        raise Skip(f"needs {files} open files, {hard} are allowed")
+        pytest.skip(f"needs {files} open files, {hard} are allowed")
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
 
 
@@ -64,7 +67,7 @@ def nothing_failed(server):
     assert not [l for l in server.output().splitlines() if "too many open files" in l.lower()]
 
 
-def five_thousand_slow_receivers_delay_nobody_else():
+def test_five_thousand_slow_receivers_delay_nobody_else():
     raise_own_limit(3 * SLOW)
     sink, silent = Sink(), Silent()
     server = Server(CONFIG % (silent.port, sink.url))
@@ -76,7 +79,7 @@ def five_thousand_slow_receivers_delay_nobody_else():
     server.kill()
 
 
-def one_dead_host_leaves_half_of_few_sockets_to_the_others():
+def test_one_dead_host_leaves_half_of_few_sockets_to_the_others():
     files = 1024
     sink, silent = Sink(), Silent()
     server = Server(CONFIG % (silent.port, sink.url),
@@ -96,7 +99,7 @@ def one_dead_host_leaves_half_of_few_sockets_to_the_others():
     assert server.stop() == 0 and time.monotonic() - began < 9
 
 
-def thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answered():
+def test_thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answered():
     sink, silent = Sink(), Silent()
     server = Server(CONFIG % (silent.port, sink.url),
                     preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1024)))
@@ -108,8 +111,3 @@ def thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answered()
     live_groups_are_told_at_once(server, sink)
     nothing_failed(server)
     server.kill()
-
-
-if __name__ == "__main__":
-    main([thousands_of_dead_hosts_leave_a_quarter_of_few_sockets_to_who_has_answered,
-          five_thousand_slow_receivers_delay_nobody_else, one_dead_host_leaves_half_of_few_sockets_to_the_others])

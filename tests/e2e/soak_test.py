@@ -1,15 +1,15 @@
-#!/usr/bin/env python3
-# build: release
-# long
 """Three replicas under a load in which everything comes and goes: targets, series, alerts, groups, silences, configurations. Whatever is kept
 is kept for minutes, so that all ways in which memory is given back are gone many times. Memory and descriptors must then be flat: no
 higher in the last quarter of the run than in its second. `./dev soak SECONDS`."""
-import argparse
 import collections
 import statistics
 import urllib.parse
 
+import pytest
+
 from harness import *
+
+pytestmark = [pytest.mark.release, pytest.mark.long]
 
 TARGETS, SERIES, ALERTS = 10, 1000, 300
 TURN = 2     # seconds between two rounds of what people and senders do
@@ -102,10 +102,8 @@ def held_by(replica):
     return anonymous / 1024, len(os.listdir(f"/proc/{replica.pid}/fd"))
 
 
-def memory_and_descriptors_are_flat():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--seconds", type=int, default=3000)
-    seconds, folder = parser.parse_known_args()[0].seconds, scratch()
+def test_memory_and_descriptors_are_flat():
+    seconds, folder = integer_setting("SECONDS", 3000), scratch()
     replicas, began, loaded, quarters, n = cluster(folder), time.monotonic(), None, collections.defaultdict(list), 0
     while (elapsed := time.monotonic() - began) < seconds:
         if loaded != minute():
@@ -126,7 +124,3 @@ def memory_and_descriptors_are_flat():
             print(f"replica {i}, {what} by quarter: " + ", ".join(f"{m:.1f}" for m in means))
             grown += [f"{what} of replica {i}"] if means[3] > GROWTH * means[1] else []
     assert World.told and not grown, grown
-
-
-if __name__ == "__main__":
-    main([memory_and_descriptors_are_flat])

@@ -47,7 +47,7 @@ class Exporter(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def starts_of_scrapes_and_of_otlp_become_zeros():
+def test_starts_of_scrapes_and_of_otlp_become_zeros():
     exporter = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
     threading.Thread(target=exporter.serve_forever, daemon=True).start()
     store = Store(TOCSIN, scratch() + "/data", CONFIG % {"target": f"127.0.0.1:{exporter.server_port}"},
@@ -69,7 +69,3 @@ def starts_of_scrapes_and_of_otlp_become_zeros():
     assert found('histogram_count(h{job="nhcb"}) == 0', START + 0.5)
     assert names('last_over_time({job="text",__name__=~".*_created"}[5m])', time.time()) == ["g_created"]
     assert found('max_over_time(scrape_samples_scraped{job="text"}[5m]) == 8', time.time())
-
-
-if __name__ == "__main__":
-    main([starts_of_scrapes_and_of_otlp_become_zeros])

@@ -1,5 +1,3 @@
-#!/usr/bin/env python3
-# build: release
 """The three replicas of deploy/kubernetes without a Kubernetes: each pod is a network namespace with an address of its own, the tree
 of the image as its read-only root, the ConfigMap and its volume mounted, user 65534, and exactly the arguments that kustomize
 renders. A name server gives the names of the headless service, as CoreDNS would, and a pod that starts again has a new address."""
@@ -9,9 +7,13 @@ import os
 import threading
 from collections import Counter
 
+import pytest
+
 from deploy_test import container_of, image_tree, only, rendered, sanitized, stage
 from harness import *
 from net_lib import Network, Resolver, bind, enter, need_own_mounts, own_mounts
+
+pytestmark = pytest.mark.release
 
 NET = "10.213.9"
 DOMAIN = "default.svc.cluster.local"
@@ -43,7 +45,7 @@ class Workload:
 def of_the_manifests():
     documents = rendered("base")
     if documents is None:
-        raise Skip("no kubectl (Debian: kubernetes-client)")
+        skip_missing("kubectl")
     stateful, container = only(documents, "StatefulSet"), container_of(documents)
     mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
     return Workload(["/bin/alertmanager", *container["args"]], mounts["data"], stateful["metadata"]["name"], stateful["spec"]["serviceName"],
@@ -118,7 +120,7 @@ class Pod:
 class Kube:
     def __init__(self, workload, net=NET):
         if sanitized():
-            raise Skip("the image holds a release build")
+            pytest.skip("the image holds a release build")
         need_own_mounts()
         os.umask(0o022)  # the pods' user reads what is put here
         self.workload, self.image = workload, scratch() + "/image"
@@ -202,7 +204,7 @@ class Flow:
         self.thread.join(30)
 
 
-def the_replicas_find_each_other_by_name_and_say_each_thing_once():
+def test_the_replicas_find_each_other_by_name_and_say_each_thing_once():
     kube = Kube(of_the_manifests())
     try:
         kube.whole()
@@ -218,7 +220,7 @@ def the_replicas_find_each_other_by_name_and_say_each_thing_once():
         kube.end()
 
 
-def a_rolling_restart_loses_nothing_and_doubles_nothing():
+def test_a_rolling_restart_loses_nothing_and_doubles_nothing():
     """As the controller does it: from the last ordinal to the first, the next one once the one before is ready."""
     kube = Kube(of_the_manifests())
     try:
@@ -244,7 +246,3 @@ def a_rolling_restart_loses_nothing_and_doubles_nothing():
         print(f"     {len(flow.names)} groups over the restart of {len(kube.pods)} pods, each said once")
     finally:
         kube.end()
-
-
-if __name__ == "__main__":
-    main([the_replicas_find_each_other_by_name_and_say_each_thing_once, a_rolling_restart_loses_nothing_and_doubles_nothing])

@@ -1,16 +1,17 @@
-#!/usr/bin/env python3
-# build: release
-# long
 """docs/install/debian.md on systems that are booted, with their own systemd, journal, Alertmanager and Prometheus. Needs systemd-nspawn.
 With --dist FOLDER it is the package of that release."""
 import contextlib
 import re
 
+import pytest
+
 from docs_test import blocks, text_of
 from harness import *
 from net_lib import Network, enter
 from release_test import package
-from systems_lib import APART, CLEAN, System, fresh, on_each_system
+from systems_lib import APART, CLEAN, System, each_system, fresh
+
+pytestmark = [pytest.mark.release, pytest.mark.long]
 
 NET = "10.213.23"
 PAGE = os.path.join(ROOT, "docs", "install", "debian.md")
@@ -74,7 +75,7 @@ def cgroup():
     """A new one below ours, for systemd to do with as it likes."""
     mounted = run(["findmnt", "-nf", "-t", "cgroup2", "-o", "TARGET"])[1].strip()
     if not os.access(mounted, os.W_OK):
-        raise Skip("no cgroups of one's own here")
+        pytest.skip("no cgroups of one's own here")
     folder = tempfile.mkdtemp(prefix="tocsin-", dir=mounted + re.search(r"^0::(.*)", text_of("/proc/self/cgroup"), re.M)[1])
     try:
         yield folder
@@ -87,8 +88,7 @@ def cgroup():
 @contextlib.contextmanager
 def booted(name):
     """With the package installed, and none of the services started."""
-    if not shutil.which("systemd-nspawn"):
-        raise Skip("no systemd-nspawn (Debian: systemd-container)")
+    require_program("systemd-nspawn")
     system = fresh(name, "systemd", "procps", "tzdata", "prometheus", OLD).copy()
     system.must("systemctl", "disable", "prometheus", OLD)
     shutil.copy(package(), system.root + "/tocsin.deb")
@@ -111,7 +111,8 @@ def booted(name):
             nspawn.kill()
 
 
-def the_unit_serves_in_its_sandbox(name):
+@each_system
+def test_the_unit_serves_in_its_sandbox(name):
     with booted(name) as m:
         assert m.show("tocsin", "ActiveState") == "inactive", "the package starts nothing"
         m.type("systemctl enable --now tocsin")
@@ -141,7 +142,8 @@ def the_unit_serves_in_its_sandbox(name):
         assert m.show("tocsin", "Result") == "success"
 
 
-def the_unit_takes_the_old_arguments_and_folder(name):
+@each_system
+def test_the_unit_takes_the_old_arguments_and_folder(name):
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -155,7 +157,8 @@ def the_unit_takes_the_old_arguments_and_folder(name):
         assert m.show("tocsin", "MainPID") == "0" and m.silences() == ["before", "meanwhile"]
 
 
-def alertmanager_is_taken_over_and_given_back(name):
+@each_system
+def test_alertmanager_is_taken_over_and_given_back(name):
     with booted(name) as m:
         m.must("systemctl", "start", OLD)
         m.silence("before")
@@ -179,7 +182,8 @@ def alertmanager_is_taken_over_and_given_back(name):
         m.runs(OLD, OLD)
 
 
-def prometheus_is_taken_over_until_the_package_is_removed(name):
+@each_system
+def test_prometheus_is_taken_over_until_the_package_is_removed(name):
     with booted(name) as m:
         def scraped():
             """The moment of a new sample."""
@@ -199,8 +203,3 @@ def prometheus_is_taken_over_until_the_package_is_removed(name):
         m.must("apt-get", "remove", "-y", "-qq", "tocsin")
         m.runs("prometheus", "prometheus")
         assert has(before) and has(meanwhile)
-
-
-if __name__ == "__main__":
-    main(on_each_system(the_unit_serves_in_its_sandbox, the_unit_takes_the_old_arguments_and_folder, alertmanager_is_taken_over_and_given_back,
-                        prometheus_is_taken_over_until_the_package_is_removed))

@@ -1,8 +1,10 @@
-"""Fresh systems of the distributions that the package is for. Needs root, debootstrap and their mirrors; what is missing is a Skip.
+"""Fresh systems of the distributions that the package is for. Tests are skipped without root, debootstrap or a package mirror.
 What was fetched is kept in build/systems, and a test gets a copy."""
 import fcntl
 import glob
 import re
+
+import pytest
 
 from harness import *
 from net_lib import bind, need_own_mounts, own_mounts
@@ -50,7 +52,7 @@ class System:
     def update(self):
         code, said = self.run("apt-get", "update", "-qq")
         if code != 0:
-            raise Skip("apt-get update: " + said[-200:].strip())
+            pytest.skip("apt-get update: " + said[-200:].strip())
 
     def install(self, *packages):
         self.must("apt-get", "install", "-y", "-qq", "--no-install-recommends", "-o", "Dpkg::Options::=--force-unsafe-io", *packages)
@@ -58,8 +60,9 @@ class System:
 
 def kept(name, make):
     """make(folder) is called once, whichever tests ask at the same time."""
-    if not shutil.which("debootstrap") or not os.path.exists(SOURCES):
-        raise Skip(f"needs debootstrap and {SOURCES}")
+    require_program("debootstrap")
+    if not os.path.exists(SOURCES):
+        pytest.skip(f"needs {SOURCES}")
     need_own_mounts()
     os.umask(0o022)
     os.makedirs(KEPT, mode=0o700, exist_ok=True)
@@ -88,7 +91,7 @@ def bootstrap(name, root):
     done = subprocess.run(["debootstrap", "--variant=minbase", "--include=ca-certificates", SUITES[name], root, *origin],
                           preexec_fn=own_mounts, capture_output=True, text=True, timeout=1800)
     if done.returncode != 0:
-        raise Skip("debootstrap: " + (done.stdout + done.stderr)[-200:].strip())
+        pytest.skip("debootstrap: " + (done.stdout + done.stderr)[-200:].strip())
     system = System(root)
     system.write("/etc/apt/sources.list", f"deb http://{ubuntu_mirror()} {SUITES[name]} main universe\n" if ubuntu else "")
     if not ubuntu:
@@ -113,11 +116,4 @@ def fresh(name, *packages):
     return kept("+".join((name, *packages)), add) if packages else base
 
 
-def on_each_system(*claims):
-    """A test for each claim(name) and each system, CLAIM_on_NAME."""
-    def test_of(claim, name):
-        def test():
-            claim(name)
-        test.__name__ = f"{claim.__name__}_on_{name}"
-        return test
-    return [test_of(claim, name) for name in SUITES for claim in claims]
+each_system = pytest.mark.parametrize("name", SUITES)

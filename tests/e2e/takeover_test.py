@@ -1,14 +1,17 @@
-#!/usr/bin/env python3
-# build: release
 """tocsin-takeover puts tocsin in place of Debian's Alertmanager service, and back. systemd_test boots systems for that; here a stand-in
 does with the unit, its drop-ins and its environment file what `systemctl restart` does.
-/etc and /var/lib/prometheus are the test's own."""
+/etc and /var/lib are the test's own."""
 import shutil
+
+import pytest
 
 from harness import *
 from net_lib import bind, need_own_mounts, own_mounts
 
-PEER, UNIT = "/usr/bin/prometheus-alertmanager", "/lib/systemd/system/prometheus-alertmanager.service"
+pytestmark = pytest.mark.release
+
+PEER = "/usr/bin/prometheus-alertmanager"  # The unit names this path; the stand-in starts the unpacked program.
+UNIT = os.path.join(PEERS, "root/lib/systemd/system/prometheus-alertmanager.service")
 SYSTEMCTL = r"""#!/bin/bash
 STATE=$(dirname "$0")
 unit() { cat UNIT /etc/systemd/system/prometheus-alertmanager.service.d/*.conf 2>/dev/null; }
@@ -19,6 +22,7 @@ restart)
     command=$(last ExecStart)
     ARGS=$(sed -n 's/^ARGS="\(.*\)"$/\1/p' /etc/default/prometheus-alertmanager)
     command=${command/\$ARGS/$ARGS}
+    command=${command/#\/usr\/bin\/prometheus-alertmanager/PROGRAM}
     nohup env $(last Environment) ${command/@\/usr\/bin\/tocsin alertmanager/tocsin} >>"$STATE/log" 2>&1 </dev/null &
     echo $! >"$STATE/pid" ;;
 show) cat "$STATE/pid" ;;
@@ -33,16 +37,16 @@ class Machine:
 
     def __init__(self, config="route: {receiver: r}\nreceivers: [{name: r}]\n"):
         need_own_mounts()
-        if not os.path.exists(PEER) or not os.path.exists(UNIT):
-            raise Skip("Debian's prometheus-alertmanager is not installed")
+        if not os.path.exists(UNIT):
+            skip_missing("Debian's prometheus-alertmanager package")
         self.root, self.port = scratch(), free_port()
-        for folder in ("bin", "etc/default", "etc/prometheus", "etc/systemd/system", "data/alertmanager"):
+        for folder in ("bin", "etc/default", "etc/prometheus", "etc/systemd/system", "data/prometheus/alertmanager"):
             os.makedirs(os.path.join(self.root, folder))
         for name in ("passwd", "group", "nsswitch.conf", "hosts", "ld.so.cache"):
             shutil.copy("/etc/" + name, os.path.join(self.root, "etc"))
         self.write("etc/prometheus/alertmanager.yml", config)
         self.write("etc/default/prometheus-alertmanager", f'ARGS="--web.listen-address=127.0.0.1:{self.port} --cluster.listen-address="\n')
-        self.write("bin/systemctl", SYSTEMCTL.replace("UNIT", UNIT))
+        self.write("bin/systemctl", SYSTEMCTL.replace("UNIT", UNIT).replace("PROGRAM", "'" + require_program("prometheus-alertmanager") + "'"))
         os.chmod(os.path.join(self.root, "bin/systemctl"), 0o755)
         os.symlink(os.path.abspath(TOCSIN), os.path.join(self.root, "bin/tocsin"))
         shutil.copy(os.path.join(ROOT, "deploy/debian/takeover"), os.path.join(self.root, "bin/tocsin-takeover"))
@@ -55,7 +59,7 @@ class Machine:
         def inside():
             own_mounts()
             bind(os.path.join(self.root, "etc"), "/etc")
-            bind(os.path.join(self.root, "data"), "/var/lib/prometheus")
+            bind(os.path.join(self.root, "data"), "/var/lib")
         with open(os.path.join(self.root, "said"), "w+", encoding="utf-8") as said: # a pipe would be held by what is started
             code = subprocess.run(argv, preexec_fn=inside, stdout=said, stderr=subprocess.STDOUT, timeout=60,
                                   env={"PATH": os.path.join(self.root, "bin") + ":/usr/sbin:/usr/bin:/sbin:/bin"}).returncode
@@ -88,7 +92,7 @@ class Machine:
             os.kill(int(f.read()), signal.SIGTERM)
 
 
-def silences_go_there_and_back():
+def test_silences_go_there_and_back():
     m = Machine()
     m.start()
     try:
@@ -108,7 +112,7 @@ def silences_go_there_and_back():
         m.stop()
 
 
-def what_would_not_run_changes_nothing():
+def test_what_would_not_run_changes_nothing():
     m = Machine()
     m.start()
     try:
@@ -121,7 +125,7 @@ def what_would_not_run_changes_nothing():
         m.stop()
 
 
-def the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back():
+def test_the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back():
     m = Machine()
     dropins = "etc/systemd/system/prometheus-alertmanager.service.d"
     os.mkdir(os.path.join(m.root, dropins))
@@ -139,7 +143,3 @@ def the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back():
         assert m.version() == old and os.listdir(os.path.join(m.root, dropins)) == ["user.conf"]
     finally:
         m.stop()
-
-
-if __name__ == "__main__":
-    main([silences_go_there_and_back, what_would_not_run_changes_nothing, the_flags_of_an_edited_unit_stay_and_removing_the_package_goes_back])

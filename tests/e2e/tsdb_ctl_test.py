@@ -32,7 +32,7 @@ def directories():
     return theirs, ours, printed
 
 
-def imports_make_the_same_blocks():
+def test_imports_make_the_same_blocks():
     theirs, ours, printed = directories()
     columns = [[re.split(r"  +", line) for line in out.splitlines()] for out in printed]
     # Older releases cut chunks of floats by count only, newer ones at a kibibyte, too; sizes and names are each one's own.
@@ -41,14 +41,14 @@ def imports_make_the_same_blocks():
     assert dump(theirs) == dump(ours) and len(dump(ours)) == 300 * 10
 
 
-def lists_and_dumps_are_the_same():
+def test_lists_and_dumps_are_the_same():
     theirs, _, _ = directories()
     for words in (["list"], ["list", "-r"], ["dump"], ["dump", "--min-time=1700003000000", "--max-time=1700004000000"],
                   ["dump", '--match={i="1"}'], ["dump", '--match={__name__=~"g|h.*"}']):
         assert promtool(*words, theirs) == ctl(*words, theirs), words
 
 
-def analyses_count_the_same():
+def test_analyses_count_the_same():
     theirs, _, _ = directories()
     for words in (["analyze"], ["analyze", "--limit=100"]):
         want, got = ([normal(s) for s in re.split(r"\n\n", out)] for out in (promtool(*words, theirs), ctl(*words, theirs)))
@@ -64,7 +64,7 @@ def normal(section):
     return lines[:1] + sorted(lines[1:], key=lambda x: (-int(x[0]) if x[0].isdigit() else 0, x))
 
 
-def openmetrics_comes_back_the_same():
+def test_openmetrics_comes_back_the_same():
     _, ours, _ = directories()
     text = ctl("dump-openmetrics", ours)
     assert text.endswith("# EOF\n")
@@ -75,7 +75,7 @@ def openmetrics_comes_back_the_same():
     assert dump(again) == dump(ours)
 
 
-def nanoseconds_are_not_imported():
+def test_nanoseconds_are_not_imported():
     path = scratch() + "/far.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1 1790000000000000000\n# EOF\n")
@@ -83,7 +83,7 @@ def nanoseconds_are_not_imported():
     assert code == 1 and "invalid timestamp" in err, err
 
 
-def an_import_may_be_of_any_size():
+def test_an_import_may_be_of_any_size():
     path = scratch() + "/large.om"
     with open(path, "w", encoding="utf-8") as f:
         f.write("a 1\n")
@@ -92,15 +92,10 @@ def an_import_may_be_of_any_size():
     assert "expected timestamp" in done.stderr, done.stderr
 
 
-def bench_write_says_how_fast():
+def test_bench_write_says_how_fast():
     folder = scratch()
     with open(folder + "/metrics.json", "w", encoding="utf-8") as f:
         for i in range(300):
             f.write(json.dumps({"__name__": "m", "i": str(i)}) + "\n")
     out = ctl("bench", "write", f"--out={folder}/out", "--metrics=300", "--scrapes=50", folder + "/metrics.json")
     assert " > total samples: 15000\n" in out and " > samples/sec: " in out, out
-
-
-if __name__ == "__main__":
-    main([imports_make_the_same_blocks, lists_and_dumps_are_the_same, analyses_count_the_same,
-          nanoseconds_are_not_imported, openmetrics_comes_back_the_same, an_import_may_be_of_any_size, bench_write_says_how_fast])

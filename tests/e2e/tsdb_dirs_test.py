@@ -3,6 +3,8 @@ import shutil
 import subprocess
 import time
 
+import pytest
+
 from tsdb_lib import *
 
 HOUR = 3600 * 1000
@@ -59,7 +61,7 @@ def count(found):
     return sum(len(json.loads(floats)) + len(histograms) for floats, histograms in found.values())
 
 
-def prometheus_reads_what_tocsin_wrote():
+def test_prometheus_reads_what_tocsin_wrote():
     """Ingest, late samples, a kill, a restart, deletion, compaction: after each the peer and promtool read the same."""
     data = scratch() + "/data"
     store = Store(TOCSIN, data, LATE)
@@ -110,7 +112,7 @@ def prometheus_reads_what_tocsin_wrote():
     same(want, contents(peer), "clean stop")
 
 
-def a_directory_goes_to_tocsin_and_back():
+def test_a_directory_goes_to_tocsin_and_back():
     data = scratch() + "/data"
     peer = Store("prometheus", data, LATE)
     send_hours(peer, 0, 3)
@@ -136,10 +138,10 @@ def a_directory_goes_to_tocsin_and_back():
     same(want, contents(peer), "given back after a clean stop")
 
 
-def ingestion_goes_on_while_the_disk_is_full():
+def test_ingestion_goes_on_while_the_disk_is_full():
     """In memory, said by log and metric; written when there is room again, and there after a kill. Who can send again is told to."""
     if subprocess.run(["unshare", "-m", "true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
-        raise Skip("no mounts of its own (not root, or / is no mount point)")
+        pytest.skip("no mounts of its own (not root, or / is no mount point)")
     data = scratch()
     disk = Process(["unshare", "-m", "sh", "-c", f"mount -t tmpfs -o size=4m none {data} && touch {data}/mounted && exec sleep 600"],
                    name="disk")
@@ -173,7 +175,3 @@ def ingestion_goes_on_while_the_disk_is_full():
     store = Store(TOCSIN, data + "/data", prefix=within)
     same(want, contents(store), "after a kill")
     assert meanwhile <= scraped()
-
-
-if __name__ == "__main__":
-    main([prometheus_reads_what_tocsin_wrote, a_directory_goes_to_tocsin_and_back, ingestion_goes_on_while_the_disk_is_full])

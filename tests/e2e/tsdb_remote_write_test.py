@@ -1,5 +1,5 @@
 """Debian's Prometheus scrapes its node exporter and writes to tocsin through kills and restarts of either: both stores have
-the same samples. # peers"""
+the same samples."""
 import time
 
 from tsdb_lib import *
@@ -30,7 +30,7 @@ def scrapes_go_on(prometheus, count=8):
     wait_for(f"{count} more scrapes", scraped, 40, every=0.1)
 
 
-def both_stores_have_the_same_through_kills_and_restarts():
+def test_both_stores_have_the_same_through_kills_and_restarts():
     exporter, port, theirs, ours = free_port(), free_port(), scratch() + "/data", scratch() + "/data"
     config = CONFIG % {"exporter": exporter, "port": port}
     Process(["prometheus-node-exporter", f"--web.listen-address=127.0.0.1:{exporter}", "--collector.disable-defaults",
@@ -76,7 +76,7 @@ def compare(prometheus, tocsin, until, seconds, blind):
     assert total > 20 * len(want), (total, len(want))
 
 
-def many_series_of_the_head_give_the_same_answers():
+def test_many_series_of_the_head_give_the_same_answers():
     """Of several shapes, and more than the head makes ready at once; asked so often that it keeps what they select."""
     at = int(time.time())
     series = [({"__name__": "m", "i": str(i), "ab"[i % 2]: str(i % 7), **{f"x{k}": "1" for k in range(i % 3 * (i % 5) ** 2)}},
@@ -89,7 +89,3 @@ def many_series_of_the_head_give_the_same_answers():
         ours, theirs = (sorted((sorted(s["metric"].items()), float(s["value"][1])) for s in store.get("/api/v1/query", query=query, time=at)["result"])
                         for store in stores)
         assert ours == theirs and ours, query
-
-
-if __name__ == "__main__":
-    main([both_stores_have_the_same_through_kills_and_restarts, many_series_of_the_head_give_the_same_answers])

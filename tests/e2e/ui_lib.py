@@ -5,20 +5,15 @@ import http.client
 import http.server
 import os
 import re
-import sys
 import threading
 
-try:
-    from selenium import webdriver
-except ImportError:  # Debian's package belongs to Debian's interpreter
-    if sys.executable == "/usr/bin/python3":
-        raise
-    os.execv("/usr/bin/python3", ["/usr/bin/python3"] + sys.argv)
-
-from selenium.webdriver.common.by import By
-from selenium.webdriver.support.expected_conditions import alert_is_present
+import pytest
 
 from harness import *
+
+webdriver = pytest.importorskip("selenium.webdriver", reason="optional program is missing: selenium")
+from selenium.webdriver.common.by import By  # noqa: E402
+from selenium.webdriver.support.expected_conditions import alert_is_present  # noqa: E402
 
 SHOTS = os.path.join(ROOT, "build", "ui-shots")
 AXE = os.path.join(ROOT, "build", "ui", "node_modules", "axe-core", "axe.min.js")
@@ -122,12 +117,12 @@ class LoginProxy:
 class Browser:
     def __init__(self):
         options = webdriver.ChromeOptions()
-        options.binary_location = "/usr/bin/chromium"
+        options.binary_location = require_program("chromium")
         for a in ("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-extensions", "--disable-sync",
                   "--disable-background-networking", "--disable-component-update", "--no-first-run", f"--user-data-dir={scratch()}"):
             options.add_argument(a)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
-        self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service("/usr/bin/chromedriver"), options=options)
+        self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service(require_program("chromedriver")), options=options)
         atexit.register(self.driver.quit)
         self.driver.execute_cdp_cmd("Performance.enable", {"timeDomain": "threadTicks"})
         self.phone(False)

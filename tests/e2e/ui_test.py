@@ -28,7 +28,7 @@ class World:
             node.wait_ready()
         self.port = self.a.port
         if b'id="app"' not in call(self.port, "GET", "/")[2]:
-            raise Skip("this build has no pages")
+            skip_missing("npm or esbuild, which build the web UI")
         disks = [{"alertname": "DiskFull", "cluster": "eu1", "instance": f"db{i}", "severity": "critical"} for i in range(5)]
         graph = f"http://127.0.0.1:{self.port}/graph?g0.expr=disk_used+%3E+90&g0.tab=1"
         now = int(time.time() * 1000)
@@ -57,7 +57,7 @@ def in_browser(test):
 
 
 @in_browser
-def the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap(w, b):
+def test_the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap(w, b):
     told = wait_for("the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"])[0]
     assert told["externalURL"] == f"http://127.0.0.1:{w.port}" or told["externalURL"] == f"http://127.0.0.1:{w.b.port}", told
     b.open(w.port, "#/alerts?receiver=" + quote(told["receiver"]))  # the default template's link
@@ -78,7 +78,7 @@ def the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap(w, b):
 
 
 @in_browser
-def a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(w, b):
+def test_a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(w, b):
     b.open(w.port, "#/alerts?filter=" + quote('{alertname="Told"}'))
     b.press(".row > .actions button", "Silence")
     b.see("Mutes now: 1 alert")
@@ -101,7 +101,7 @@ def a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended(w, b)
 
 
 @in_browser
-def strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks(w, b):
+def test_strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks(w, b):
     wanted = [("path", 'a"b\\c+d', False), ("größe", "1+1", False), ("host", "web.+[0-9]", True)]
     text = ", ".join(f'"{n}"{"=~" if r else "="}{json.dumps(v)}' for n, v, r in wanted)
     b.open(w.port, "#/silences/new?author=ann&comment=strange&filter=" + quote("{" + text + "}"))
@@ -119,7 +119,7 @@ def strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks(w, b):
 
 
 @in_browser
-def why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
+def test_why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
     for name, words in (("Source", "pager/webhook[0] was told"), ("Quiet", "being fixed"), ("Target", "by an inhibition rule, because"),
                         ("Night", "the time interval never"), ("Nowhere", "has no integration"), ("Slow", "401")):
         for port in (w.port, w.b.port):
@@ -134,7 +134,7 @@ def why_says_the_true_reason_on_the_replica_that_did_not_send(w, b):
 
 
 @in_browser
-def links_of_ten_years_open_the_right_page(w, b):
+def test_links_of_ten_years_open_the_right_page(w, b):
     for address, seen in (
             ("#/silences/new?filter=" + quote('{alertname="Disk Full", instance=~"db.+"}'), ["alertname = Disk Full", "instance =~ db.+"]),
             ("#/silences/new?filter=alertname%3D\"Disk+Full\"%2Cjob%3D\"a%2Fb\"%2C", ["alertname = Disk Full", "job = a/b"]),
@@ -158,7 +158,7 @@ def silences_of(w, name):
 
 
 @in_browser
-def an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
+def test_an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
     post_alerts(w.port, alert("Shared", {"team": "db"}), alert("Shared", {"team": "web"}))
     link = wait_for("the notification", lambda: [x["link"] for x in w.sink.bodies() if "Shared" in x.get("link", "")], 30)[0].split("/", 3)[3]
     b.load(w.port, link)
@@ -183,7 +183,7 @@ def an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
 
 
 @in_browser
-def a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
+def test_a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
     sink = Sink()
     s = Server("route: {receiver: pager, group_by: [alertname], group_wait: 0s, routes: [{receiver: chat (eu), matchers: [to=chat]}]}\nreceivers:\n"
                + "".join(f"- {{name: {name}, webhook_configs: [{{url: '{sink.url}'}}]}}\n" for name in ("pager", "chat (eu)")))
@@ -201,7 +201,7 @@ def a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
 
 
 @in_browser
-def a_replica_without_a_name_is_called_by_its_address(w, b):
+def test_a_replica_without_a_name_is_called_by_its_address(w, b):
     mesh = f"127.0.0.1:{free_port()}"
     s = Server(BY_NAME, cluster=mesh, extra=["--cluster.peer=127.0.0.1:1", "--cluster.settle-timeout=0s"])
     b.load(s.port, "#/alerts")
@@ -209,7 +209,7 @@ def a_replica_without_a_name_is_called_by_its_address(w, b):
 
 
 @in_browser
-def the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
+def test_the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
     post_alerts(w.port, alert("Old", {"team": "db"}, {"description": "all of the story"}, starts=time.time() - 5.5 * 3600))
     b.load(w.port, "#/routes")
     b.find("input[type=search]").send_keys("team=db" + Keys.ENTER)
@@ -225,7 +225,7 @@ def the_routing_tree_leads_to_alerts_which_have_bars_of_their_day(w, b):
 
 
 @in_browser
-def silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
+def test_silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
     post_alerts(w.port, alert("Bulk", {"n": "0"}))
     for n in "012":
         post_silence(w.port, silence({"alertname": "Bulk", "n": n}, comment="until 2026-99-99T1Z", ends=time.time() + 600))
@@ -244,7 +244,7 @@ def silences_say_what_they_mute_and_three_are_ended_at_once(w, b):
 
 
 @in_browser
-def a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
+def test_a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
     b.load(w.port, "#/help")
     b.see("Keys")
     b.driver.execute_script("const now = Date.now; Date.now = () => now() - 5 * 3600e3; location.hash = '#/silences/new?author=ann&filter=alertname=Once'")
@@ -260,7 +260,7 @@ def a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be(w, b):
 
 
 @in_browser
-def a_tap_does_no_more_than_the_page_shows(w, b):
+def test_a_tap_does_no_more_than_the_page_shows(w, b):
     id = post_silence(w.port, silence({"alertname": "Stale"}))
     b.load(w.port, f"#/silences/{id}")
     end_then_tap = "const r = new XMLHttpRequest(); r.open('DELETE', arguments[0], false); r.send(); arguments[1].click()"
@@ -286,7 +286,7 @@ def a_tap_does_no_more_than_the_page_shows(w, b):
 
 
 @in_browser
-def huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
+def test_huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
     labels = {"huge": "yes", "text": "\u202e" + "W" * 1000}
     post_alerts(w.port, alert("W" * 500, labels, {"summary": "W" * 10_000}))
     b.phone(True)
@@ -299,7 +299,7 @@ def huge_labels_leave_the_buttons_on_a_phone_s_screen(w, b):
 
 
 @in_browser
-def a_query_is_typed_run_and_shared(w, b):
+def test_a_query_is_typed_run_and_shared(w, b):
     b.open(w.port, "query")
     b.click(".editor:not([hidden])")
     assert b.driver.execute_script("return document.querySelector('.recent').selectedOptions[0]?.text") == "Recent"
@@ -329,7 +329,7 @@ def a_query_is_typed_run_and_shared(w, b):
 
 
 @in_browser
-def a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped(w, b):
+def test_a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped(w, b):
     b.open(w.port, "rules")
     b.click("button.name", "TargetDown")
     b.find(".chart canvas")
@@ -342,7 +342,7 @@ def a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped(w, b):
 
 
 @in_browser
-def native_histograms_and_exemplars_are_drawn(w, b):
+def test_native_histograms_and_exemplars_are_drawn(w, b):
     now = int(time.time() * 1000)
     points = [(now - 600_000 + i * 15_000, (60 + 10 * i, 1.5 + i, [10 + i, 20 + 5 * i, 20 + 3 * i, 10 + i])) for i in range(40)]
     write(w.port, [({"__name__": "latency", "job": "web"}, points)], trace="https://traces.example/7")
@@ -356,7 +356,7 @@ def native_histograms_and_exemplars_are_drawn(w, b):
 
 
 @in_browser
-def every_parameter_of_a_graph_s_link_counts(w, b):
+def test_every_parameter_of_a_graph_s_link_counts(w, b):
     now = int(time.time() * 1000)
     write(w.port, [({"__name__": "wait_bucket", "le": le}, [(now - 600_000 + i * 15_000, float(n * n * i + 20 * n)) for i in range(40)])
                    for n, le in enumerate(("0.1", "0.5", "2", "+Inf"), 1)])
@@ -376,7 +376,7 @@ def every_parameter_of_a_graph_s_link_counts(w, b):
 
 
 @in_browser
-def new_rows_wait_while_one_reads_below_a_prefix(w, b):
+def test_new_rows_wait_while_one_reads_below_a_prefix(w, b):
     s = Server(BY_NAME, extra=["--web.route-prefix=/am", "--data.retention=48h"], wait=False)
     post = lambda names: call(s.port, "POST", "/am/api/v2/alerts", [alert(name) for name in names])[0] == 200
     wait_for("the server", lambda: post(f"Old{i}" for i in range(40)), 20)
@@ -402,7 +402,7 @@ def new_rows_wait_while_one_reads_below_a_prefix(w, b):
 
 
 @in_browser
-def a_start_shows_how_far_it_is(w, b):
+def test_a_start_shows_how_far_it_is(w, b):
     folder = scratch()
     os.mkdir(f"{folder}/wal")
     for segment in range(3):
@@ -419,7 +419,7 @@ def a_start_shows_how_far_it_is(w, b):
 
 
 @in_browser
-def behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
+def test_behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
     proxy = LoginProxy(w.port, "grace")
     b.open(proxy.port, "am/#/silences/new?comment=proxied&author=mallory&filter=" + quote('{alertname="Proxied"}'))
     b.see("grace")
@@ -440,7 +440,7 @@ def behind_a_login_proxy_with_a_prefix_the_user_is_the_author(w, b):
 
 
 @in_browser
-def every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
+def test_every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
     b.driver.get("about:blank")
     b.errors(), b.asked()
     problems = []
@@ -461,7 +461,7 @@ def every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
 
 
 @in_browser
-def a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
+def test_a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
     b.open(w.port, "#/alerts")
     b.see("2 replicas agree", "DiskFull")
     w.b.kill()
@@ -500,7 +500,7 @@ def times_of_a_visit(b, port):
 
 
 @in_browser
-def budgets_hold(w, b):
+def test_budgets_hold(w, b):
     s, over = Server(BY_NAME + "global: {resolve_timeout: 1h}\n"), []
 
     def budget(what, n, most, unit="bytes"):
@@ -524,12 +524,12 @@ def budgets_hold(w, b):
     b.see("20000 firing")
     b.shot("20000 alerts")
     packed = lambda path: len(call(s.port, "GET", path, headers={"Accept-Encoding": "gzip"})[2])
-    size = {f: packed("/assets/" + f) for f in ["index.html", "icon.svg", *os.listdir(os.path.join(OPT.bin, "ui", "bundle"))] if not f.endswith(".txt")}
+    size = {f: packed("/assets/" + f) for f in ["index.html", "icon.svg", *os.listdir(os.path.join(BIN, "ui", "bundle"))] if not f.endswith(".txt")}
     loaded = b.driver.execute_script("return performance.getEntriesByType('resource').map((r) => r.name.split('/').pop())")
     budget("packed until alerts are drawn", sum(size.get(f, 0) for f in {"index.html", *loaded}), 40_000)
     budget("with charts, without the editor", sum(n for f, n in size.items() if "editor" not in f), 100_000)
     budget("everything", sum(size.values()), 260_000)
-    budget("growth of the binary", os.path.getsize(*glob.glob(f"{OPT.bin}/CMakeFiles/tocsin_web.dir/**/embedded.S.o", recursive=True)), 400_000)
+    budget("growth of the binary", os.path.getsize(*glob.glob(f"{BIN}/CMakeFiles/tocsin_web.dir/**/embedded.S.o", recursive=True)), 400_000)
     budget("data for 20,000 alerts", packed("/api/v2/tocsin/groups"), 40_000)
     budget("the document", b.driver.execute_script("return document.getElementsByTagName('*').length"), 3000, "nodes")
     heap = b.heap()
@@ -541,24 +541,12 @@ def budgets_hold(w, b):
     assert not over, over
 
 
-def types_hold():
+def test_types_hold():
     modules = os.path.join(ROOT, "build", "ui", "node_modules")
     if not os.path.isdir(modules):
-        raise Skip("nothing was fetched for the pages")
+        skip_missing("npm")
     folder = os.path.join(scratch(), "ui")
     shutil.copytree(os.path.join(ROOT, "ui"), folder)
     os.symlink(modules, os.path.join(folder, "node_modules"))
     done = subprocess.run([os.path.join(modules, ".bin", "tsc"), "--noEmit", "-p", folder], stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     assert done.returncode == 0, done.stdout.decode()[:3000]
-
-
-main([types_hold, the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap,
-      a_group_is_silenced_with_a_preview_and_the_silence_is_edited_and_ended, strange_labels_make_the_round_trip_and_what_cannot_be_read_blocks,
-      why_says_the_true_reason_on_the_replica_that_did_not_send, links_of_ten_years_open_the_right_page, a_query_is_typed_run_and_shared, a_rule_shows_its_graph_and_a_dropped_target_where_it_was_dropped, native_histograms_and_exemplars_are_drawn,
-      an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert, the_routing_tree_leads_to_alerts_which_have_bars_of_their_day,
-      a_link_shows_what_it_was_about_whatever_else_fires_or_was_open, a_replica_without_a_name_is_called_by_its_address,
-      silences_say_what_they_mute_and_three_are_ended_at_once, a_silence_is_made_once_by_the_server_s_clock_and_never_seems_to_be,
-      a_tap_does_no_more_than_the_page_shows, huge_labels_leave_the_buttons_on_a_phone_s_screen,
-      every_parameter_of_a_graph_s_link_counts, new_rows_wait_while_one_reads_below_a_prefix, a_start_shows_how_far_it_is,
-      behind_a_login_proxy_with_a_prefix_the_user_is_the_author, every_page_is_accessible_fits_a_phone_and_asks_nobody_else, budgets_hold,
-      a_replica_that_dies_is_named_and_the_page_recovers_by_itself])

@@ -66,23 +66,23 @@ def native(more=b""):
     return field(1, 2) + field(12, field(2, 4)) + field(13, bytes([2, 1, 0, 2])) + more
 
 
-def a_port_alone_is_of_this_machine():
+def test_a_port_alone_is_of_this_machine():
     Scraped(b"a 1\n", host="").finds("a")
 
 
-def a_negative_body_size_limit_is_none():
+def test_a_negative_body_size_limit_is_none():
     Scraped(b"a 1\n", job="body_size_limit: -1B").finds("a")
 
 
-def a_page_may_end_as_a_c_string():
+def test_a_page_may_end_as_a_c_string():
     Scraped(b"a 1\n\0").finds("a")
 
 
-def a_bound_of_zero_has_no_sign():
+def test_a_bound_of_zero_has_no_sign():
     Scraped(b'# TYPE h histogram\nh_bucket{le="-0"} 1\n').finds('h_bucket{le="0.0"}')
 
 
-def type_and_unit_become_labels():
+def test_type_and_unit_become_labels():
     head = b'plain{__type__="own"} 1\n# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes{__type__="own"} 1\n'
     s = Scraped(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
     s.finds('a_bytes{__type__="gauge",__unit__="bytes"} and on() plain{__type__="own",__unit__=""}')
@@ -92,7 +92,7 @@ def type_and_unit_become_labels():
     s.finds('h_count{__type__="histogram",__unit__="seconds"}')
 
 
-def comments_are_read_again_in_another_format():
+def test_comments_are_read_again_in_another_format():
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
     s = Scraped(page)
     s.finds("a_bytes")
@@ -100,13 +100,13 @@ def comments_are_read_again_in_another_format():
     wait_for("the unit", lambda: s.ask("metadata")["a_bytes"][0]["unit"] == "bytes", PATIENCE)
 
 
-def a_converted_histogram_keeps_its_time():
+def test_a_converted_histogram_keeps_its_time():
     t = int(time.time()) - 10
     s = Scraped(b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t, job="convert_classic_histograms_to_nhcb: true")
     assert s.finds("h[1h]")[0]["histograms"][0][0] == t
 
 
-def a_native_histogram_has_the_exemplars_of_its_classic_buckets():
+def test_a_native_histogram_has_the_exemplars_of_its_classic_buckets():
     exemplar = field(1, field(1, "trace") + field(2, "x")) + double(2, 1) + field(3, field(1, int(time.time())))
     bucket = field(3, field(1, 1) + double(2, 1) + field(3, exemplar))
     s = Scraped(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
@@ -114,13 +114,13 @@ def a_native_histogram_has_the_exemplars_of_its_classic_buckets():
     assert found[0]["exemplars"][0]["labels"] == {"trace": "x"}, found
 
 
-def empty_buckets_and_families_do_not_count():
+def test_empty_buckets_and_families_do_not_count():
     s = Scraped(family("none") + family("h", native()), PROTOBUF, "scrape_native_histograms: true, native_histogram_bucket_limit: 2")
     assert s.finds("h")[0]["histogram"][1]["buckets"] == [[0, "0.5", "1", "1"], [0, "4", "8", "1"]]
     assert list(s.ask("metadata")) == ["h"]
 
 
-def extra_metrics_end_when_they_are_switched_off():
+def test_extra_metrics_end_when_they_are_switched_off():
     s = Scraped(b"a 1\n", job="extra_scrape_metrics: true")
     s.finds("scrape_timeout_seconds")
     with open(s.server.config_path, "w", encoding="utf-8") as f:
@@ -129,14 +129,14 @@ def extra_metrics_end_when_they_are_switched_off():
     s.finds("a unless scrape_timeout_seconds")
 
 
-def a_file_needs_no_job():
+def test_a_file_needs_no_job():
     server = Server("global: {scrape_interval: 5s}", extra=["--web.enable-lifecycle"], binary=os.path.abspath(TOCSIN),
                     preexec=lambda folder=scratch(): os.chdir(folder))
     os.truncate(server.config_path, 0)
     assert call(server.port, "POST", "/-/reload")[0] == 200
 
 
-def numbers_meant_as_no_limit_end_nothing():
+def test_numbers_meant_as_no_limit_end_nothing():
     server = Server("scrape_configs: []", extra=["--storage.tsdb.path=" + scratch(), "--web.enable-lifecycle",
                                                  "--enable-feature=exemplar-storage", f"--query.max-concurrency={2 ** 63 - 1}"])
     with open(server.config_path, "w", encoding="utf-8") as f:
@@ -145,18 +145,18 @@ def numbers_meant_as_no_limit_end_nothing():
     assert status == 500 and b"max_exemplars must be at most" in body, body
 
 
-def a_default_regex_is_not_shown():
+def test_a_default_regex_is_not_shown():
     s = Scraped(b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]")
     assert "regex" not in s.ask("status/config")["yaml"]  # keepequal could not be loaded with it
 
 
-def a_rule_over_its_limit_makes_no_series():
+def test_a_rule_over_its_limit_makes_no_series():
     s = Scraped(b'a{n="1"} 1\na{n="2"} 1\n', rules="groups: [{name: g, limit: 1, rules: [{record: r, expr: a}]}]")
     wait_for("the refusal", lambda: s.rules()[0].get("lastError") == "exceeded limit of 1 with 2 series", PATIENCE)
     assert "r" not in s.ask("label/__name__/values")
 
 
-def merges_of_rule_files_bring_what_is_missing():
+def test_merges_of_rule_files_bring_what_is_missing():
     s = Scraped(b"", rules="""
 groups:
 - name: g
@@ -169,17 +169,8 @@ groups:
     assert got == [("A", "db", "low"), ("B", "db", "high"), ("C", "web", "high")], got
 
 
-def templates_see_histograms():
+def test_templates_see_histograms():
     text = '{{ $value.Count }} {{ (query "last_over_time(h[1h])" | first | value).Sum }}'
     s = Scraped(HISTOGRAM, job="convert_classic_histograms_to_nhcb: true",
                 rules="groups: [{name: g, rules: [{alert: A, expr: h, annotations: {a: '%s'}}]}]" % text)
     assert wait_for("the alert", lambda: s.rules()[0]["alerts"], PATIENCE)[0]["annotations"] == {"a": "3 4"}
-
-
-if __name__ == "__main__":
-    main([a_port_alone_is_of_this_machine, a_negative_body_size_limit_is_none, a_page_may_end_as_a_c_string,
-          a_bound_of_zero_has_no_sign, type_and_unit_become_labels, a_converted_histogram_keeps_its_time,
-          a_native_histogram_has_the_exemplars_of_its_classic_buckets, empty_buckets_and_families_do_not_count,
-          extra_metrics_end_when_they_are_switched_off, a_default_regex_is_not_shown, a_rule_over_its_limit_makes_no_series,
-          merges_of_rule_files_bring_what_is_missing, templates_see_histograms, a_file_needs_no_job,
-          comments_are_read_again_in_another_format, numbers_meant_as_no_limit_end_nothing])

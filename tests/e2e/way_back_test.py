@@ -1,12 +1,14 @@
-#!/usr/bin/env python3
-# build: release
 """The way back: three tocsin nodes become three of Debian's Alertmanagers, one at a time, on their directories and under a steady
 stream of alerts. One silence comes from a snapshot of Alertmanager 0.33.0 and has matcher sets only: an older node that is given it
 as it is would mute everything."""
 import threading
 
+import pytest
+
 from cluster_lib import *
 from protobuf_lib import field, varint
+
+pytestmark = pytest.mark.release
 
 ONLY_SETS = "00000000-0000-4000-8000-000000000001"
 
@@ -50,7 +52,7 @@ class Opening(Cluster):
         self.wait_whole()
 
 
-def back_to_alertmanager_nothing_is_lost_or_said_twice():
+def test_back_to_alertmanager_nothing_is_lost_or_said_twice():
     c = Opening()
     ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)} | {ONLY_SETS}
     names = [f"steady{i}" for i in range(100)]
@@ -84,6 +86,3 @@ def back_to_alertmanager_nothing_is_lost_or_said_twice():
     wait_for("what is not silenced is heard", lambda: c.heard()["loud"] == 1, 30, 0.1)
     c.expect_once(names, quiet=12)
     assert c.heard()["quiet"] == 0
-
-
-main([back_to_alertmanager_nothing_is_lost_or_said_twice])

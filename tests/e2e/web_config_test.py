@@ -81,7 +81,7 @@ def handshake_fails(*args, **kw):
 TLS = "tls_server_config: {cert_file: server_crt, key_file: server_key}\n"
 
 
-def tls_is_served_and_plain_http_is_not():
+def test_tls_is_served_and_plain_http_is_not():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(TLS, server_crt=crt, server_key=key)
@@ -97,7 +97,7 @@ def tls_is_served_and_plain_http_is_not():
     assert web.server.stop() == 0
 
 
-def versions_outside_the_range_are_refused():
+def test_versions_outside_the_range_are_refused():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web("tls_server_config: {cert_file: server_crt, key_file: server_key, min_version: TLS13}\n",
@@ -110,7 +110,7 @@ def versions_outside_the_range_are_refused():
     assert handshake_fails(web.port, ca.crt, minimum=ssl.TLSVersion.TLSv1_3)
 
 
-def client_certificates_are_asked_for_as_configured():
+def test_client_certificates_are_asked_for_as_configured():
     ca, stranger = Authority("one"), Authority("two")
     crt, key = ca.issue("server")
     known, unknown = ca.issue("client"), stranger.issue("client")
@@ -134,7 +134,7 @@ def client_certificates_are_asked_for_as_configured():
         web.server.kill()
 
 
-def the_key_usage_of_certificates_is_not_looked_at():
+def test_the_key_usage_of_certificates_is_not_looked_at():
     ca = Authority("one")
     server, client = (ca.issue(name, usage="keyEncipherment,dataEncipherment") for name in ("server", "client"))
     web = Web("tls_server_config: {cert_file: crt, key_file: key, client_auth_type: RequireAndVerifyClientCert, client_ca_file: ca}\n",
@@ -142,7 +142,7 @@ def the_key_usage_of_certificates_is_not_looked_at():
     assert handshake(web.port, ca.crt, client=client)[0] == 200
 
 
-def certificates_change_without_a_restart():
+def test_certificates_change_without_a_restart():
     ca = Authority("one")
     first, second = ca.issue("first"), ca.issue("second")
     web = Web(TLS, server_crt=first[0], server_key=first[1])
@@ -156,7 +156,7 @@ def certificates_change_without_a_restart():
     wait_for("the new certificate", changed)
 
 
-def a_key_that_goes_bad_refuses_requests_until_it_is_good_again():
+def test_a_key_that_goes_bad_refuses_requests_until_it_is_good_again():
     ca = Authority("one")
     crt, key = ca.issue("server")
     web = Web(TLS, server_crt=crt, server_key=key)
@@ -175,7 +175,7 @@ def a_key_that_goes_bad_refuses_requests_until_it_is_good_again():
     wait_for("service again", lambda: handshake(web.port, ca.crt)[0] == 200)
 
 
-def users_need_their_password_on_every_path():
+def test_users_need_their_password_on_every_path():
     web = Web(f"basic_auth_users: {{ann: '{SECRET}'}}\n")
     for path in ("/-/healthy", "/-/ready", "/metrics", "/api/v2/alerts", "/", "/nowhere"):
         status, headers, body = web.get(path)
@@ -190,7 +190,7 @@ def users_need_their_password_on_every_path():
     assert status == 401, (status, body)
 
 
-def users_change_without_a_restart():
+def test_users_change_without_a_restart():
     web = Web(f"basic_auth_users: {{ann: '{SECRET}'}}\n")
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
     web.rewrite(f"basic_auth_users: {{bob: '{SECRET}'}}\n")
@@ -200,7 +200,7 @@ def users_change_without_a_restart():
     wait_for("everybody comes in", lambda: web.get("/-/healthy")[0] == 200)
 
 
-def headers_are_sent_with_every_answer():
+def test_headers_are_sent_with_every_answer():
     web = Web("http_server_config:\n  headers:\n    X-Frame-Options: deny\n    X-Content-Type-Options: nosniff\n"
               "    Content-Security-Policy: default-src 'self'\n    Strict-Transport-Security: max-age=60\n"
               "    X-XSS-Protection: 1; mode=block\n"
@@ -213,7 +213,7 @@ def headers_are_sent_with_every_answer():
             assert headers.get(name) == value, (args, name, headers)
 
 
-def requests_beyond_the_rate_are_refused():
+def test_requests_beyond_the_rate_are_refused():
     web = Web("rate_limit: {interval: 1h, burst: 5}\n")
     answers = [web.get() for _ in range(8)]
     statuses = [a[0] for a in answers]
@@ -223,7 +223,7 @@ def requests_beyond_the_rate_are_refused():
     wait_for("no limit any more", lambda: all(web.get()[0] == 200 for _ in range(20)))
 
 
-def a_file_that_goes_bad_gives_500_until_it_is_good_again():
+def test_a_file_that_goes_bad_gives_500_until_it_is_good_again():
     good = f"basic_auth_users: {{ann: '{SECRET}'}}\n"
     web = Web(good)
     assert web.get("/-/healthy", "ann", "secret")[0] == 200
@@ -241,7 +241,7 @@ def a_file_that_goes_bad_gives_500_until_it_is_good_again():
     wait_for("service again", lambda: web.get("/-/healthy", "ann", "secret")[0] == 200)
 
 
-def a_file_that_is_bad_at_start_ends_the_process():
+def test_a_file_that_is_bad_at_start_ends_the_process():
     ca = Authority("one")
     crt, key = ca.issue("server")
     for text in ("colour: red\n", "tls_server_config: {cert_file: server_crt}\n",
@@ -252,12 +252,3 @@ def a_file_that_is_bad_at_start_ends_the_process():
         web = Web(text, wait=False, server_crt=crt, server_key=key, ca_crt=ca.crt)
         assert web.server.p.wait(20) == 1, (text, web.server.output())
         assert "level=ERROR" in web.server.output(), (text, web.server.output())
-
-
-if __name__ == "__main__":
-    main([tls_is_served_and_plain_http_is_not, versions_outside_the_range_are_refused,
-          client_certificates_are_asked_for_as_configured, certificates_change_without_a_restart,
-          the_key_usage_of_certificates_is_not_looked_at,
-          a_key_that_goes_bad_refuses_requests_until_it_is_good_again, users_need_their_password_on_every_path,
-          users_change_without_a_restart, headers_are_sent_with_every_answer, requests_beyond_the_rate_are_refused,
-          a_file_that_goes_bad_gives_500_until_it_is_good_again, a_file_that_is_bad_at_start_ends_the_process])

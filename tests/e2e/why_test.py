@@ -68,7 +68,7 @@ def events(port, query):
     return get_json(port, "/api/v2/tocsin/events?" + query)["events"]
 
 
-def each_fate_has_its_true_reason_also_after_a_kill():
+def test_each_fate_has_its_true_reason_also_after_a_kill():
     sink = strict_sink()
     s = Server(config(sink))
     post_silence(s.port, silence({"alertname": "Silenced"}, comment="being fixed"))
@@ -102,7 +102,7 @@ alerting: {alert_relabel_configs: [{regex: replica, action: labeldrop}, {source_
 """
 
 
-def an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labels():
+def test_an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labels():
     folder = scratch()
     pathlib.Path(folder, "rules.yml").write_text(RULES)
     s = Server(RULER + config(strict_sink()).replace('alertname="Dead"', 'team="db"'), storage=folder, extra=[f"--storage.tsdb.path={folder}/samples"])
@@ -116,7 +116,7 @@ def an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labels():
     assert re.search(r"Its rule holds since \w+ ago, ", out), out
 
 
-def nobody_was_told_comes_with_its_reason():
+def test_nobody_was_told_comes_with_its_reason():
     s = Server(config(strict_sink()))
     id = post_silence(s.port, silence({"alertname": "Rare"}, author="ann"))
     post_alerts(s.port, alert("Rare"), alert("Waits"))
@@ -127,7 +127,7 @@ def nobody_was_told_comes_with_its_reason():
     true_reason(s.port, "Waits", "Nobody was told while it fired. It was over sooner than its group may wait")
 
 
-def what_happened_is_told_newest_first():
+def test_what_happened_is_told_newest_first():
     sink = strict_sink()
     s = Server(config(sink))
     post_alerts(s.port, alert("Told", {"host": "a"}), alert("Dead"))
@@ -139,7 +139,7 @@ def what_happened_is_told_newest_first():
     assert call(s.port, "GET", "/api/v2/tocsin/events?limit=0")[0] == 400
 
 
-def changes_and_due_groups_are_told_while_they_are_news():
+def test_changes_and_due_groups_are_told_while_they_are_news():
     s = Server(config(strict_sink()))
     texts = lambda query: [e["text"] for e in reversed(events(s.port, query))]
     for value in range(20):
@@ -164,7 +164,7 @@ def changes_and_due_groups_are_told_while_they_are_news():
     wait_for("one change more", lambda: [t.split()[0] for t in sorted(texts("kind=alert")[len(before):])] == ["changed", "fires"])
 
 
-def what_has_not_changed_is_not_sent_again():
+def test_what_has_not_changed_is_not_sent_again():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Waits"))
     ask = lambda tag: call(s.port, "GET", "/api/v2/tocsin/groups", headers={"If-None-Match": tag})
@@ -178,7 +178,7 @@ def sent(port, name):
     return [step["text"] for step in why(port, name)["steps"] if step["step"] == "sent"]
 
 
-def that_its_group_was_told_does_not_mean_that_an_alert_was():
+def test_that_its_group_was_told_does_not_mean_that_an_alert_was():
     s = Server(config(strict_sink()))
     post_silence(s.port, silence({"host": "quiet"}))
     post_alerts(s.port, alert("Rare", {"host": "first"}), alert("Rare", {"host": "quiet"}), alert("Both"), alert("Source"))
@@ -193,7 +193,7 @@ def that_its_group_was_told_does_not_mean_that_an_alert_was():
     true_reason(s.port, "Target", "would be muted by an inhibition rule")
 
 
-def the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out():
+def test_the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out():
     s = Server(config(strict_sink()))
     id = post_silence(s.port, silence({"alertname": "Silenced"}, author="ann"))
     post_alerts(s.port, alert("Silenced"))
@@ -207,7 +207,7 @@ def host(name, **times):
     return alert("Told", {"host": name}, **times)
 
 
-def the_past_is_not_judged_by_the_routes_of_today():
+def test_the_past_is_not_judged_by_the_routes_of_today():
     text = config(strict_sink())
     s = Server(text.replace("[alertname]", "[dc]"))
     post_alerts(s.port, host("over"), host("on"))
@@ -222,7 +222,7 @@ def the_past_is_not_judged_by_the_routes_of_today():
     true_reason(s.port, "Told", "was told (by a route", "on")
 
 
-def each_alert_of_a_group_has_its_own_story():
+def test_each_alert_of_a_group_has_its_own_story():
     status = [200]
     s = Server(config(Sink(answer=lambda n, path, body: status[0])))
     post_silence(s.port, silence({"host": "never"}))
@@ -240,7 +240,7 @@ def each_alert_of_a_group_has_its_own_story():
     true_reason(s.port, "Told", "it was told of this alert before", "c")
 
 
-def what_is_cut_or_not_listed_is_not_called_told():
+def test_what_is_cut_or_not_listed_is_not_called_told():
     s = Server(config(Sink()).replace('strict"}', 'strict", max_alerts: 1, send_resolved: false}'))
     post_alerts(s.port, *[alert("Refused", {"host": h}) for h in "ab"], *[host(f"h{i:03}") for i in range(130)])
     true_reason(s.port, "Refused", "max_alerts cut it", "b")
@@ -250,7 +250,7 @@ def what_is_cut_or_not_listed_is_not_called_told():
     true_reason(s.port, "Told", "whether of this alert is not known", "h129")
 
 
-def an_alert_that_flaps_between_two_flushes_was_not_told_anew():
+def test_an_alert_that_flaps_between_two_flushes_was_not_told_anew():
     s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Rare"))
     true_reason(s.port, "Rare", FATES["Told"])
@@ -260,7 +260,7 @@ def an_alert_that_flaps_between_two_flushes_was_not_told_anew():
     true_reason(s.port, "Rare", "was not told anew")
 
 
-def a_replica_that_was_away_knows_when_an_alert_ended():
+def test_a_replica_that_was_away_knows_when_an_alert_ended():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = c.nodes
     post_alerts(here.port, alert("Told"))
@@ -280,7 +280,7 @@ def a_replica_that_was_away_knows_when_an_alert_ended():
     assert "resolved" not in sent(away.port, "Told")[0]
 
 
-def a_replica_that_had_left_under_its_name_hears_what_it_missed():
+def test_a_replica_that_had_left_under_its_name_hears_what_it_missed():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     here, away = c.nodes
     away.more.append("--cluster.peer-name=away")
@@ -294,14 +294,14 @@ def a_replica_that_had_left_under_its_name_hears_what_it_missed():
     on_disk(away, b"pager/webhook[0]")
 
 
-def a_receiver_that_hangs_was_not_reached():
+def test_a_receiver_that_hangs_was_not_reached():
     with socket.create_server(("127.0.0.1", 0)) as mute:
         s = Server(config(strict_sink()).replace("127.0.0.1:1/", f"127.0.0.1:{mute.getsockname()[1]}/"))
         post_alerts(s.port, alert("Dead"))
         wait_for("the reason", lambda: "dead/webhook[0] was not reached" in why(s.port, "Dead")["answer"], 60, 0.2)
 
 
-def a_torn_end_of_the_file_costs_nothing_that_comes_later():
+def test_a_torn_end_of_the_file_costs_nothing_that_comes_later():
     s = Server(config(strict_sink()))
     for host in ("before", "after"):
         post_alerts(s.port, alert("Waits", {"host": host}))
@@ -313,7 +313,7 @@ def a_torn_end_of_the_file_costs_nothing_that_comes_later():
         assert len(events(s.port, f"filter=host%3D{host}")) == 2, host
 
 
-def labels_steer_no_terminal_and_hide_no_group():
+def test_labels_steer_no_terminal_and_hide_no_group():
     s = Server(config(strict_sink()))
     name = 'a:{"b\x1b[2J\n'
     post_alerts(s.port, alert(name, {"host": "odd"}))
@@ -322,7 +322,7 @@ def labels_steer_no_terminal_and_hide_no_group():
     assert "\x1b" not in out and "\\u001b[2J\\u000a" in out, out
 
 
-def replicas_that_did_not_hear_each_other_are_why_it_was_told_twice():
+def test_replicas_that_did_not_hear_each_other_are_why_it_was_told_twice():
     text, addresses = config(strict_sink()), [f"127.0.0.1:{free_port()}" for _ in range(3)]
     for address in addresses[:2]:
         s = Server(text, cluster=address, extra=["--cluster.settle-timeout=0s"])
@@ -333,7 +333,7 @@ def replicas_that_did_not_hear_each_other_are_why_it_was_told_twice():
     wait_for("the reason", lambda: "twice" in [step["step"] for step in why(both.port, "Rare")["steps"]], 60)
 
 
-def alerts_are_counted_by_hour_route_and_muter():
+def test_alerts_are_counted_by_hour_route_and_muter():
     s = Server(config(strict_sink()))
     own = lambda path: get_json(s.port, "/api/v2/tocsin/" + path)
     id = post_silence(s.port, silence({"alertname": "Both"}))
@@ -350,7 +350,7 @@ def alerts_are_counted_by_hour_route_and_muter():
     assert own("mutes") == {id: 1}
 
 
-def every_replica_knows_what_one_of_them_did():
+def test_every_replica_knows_what_one_of_them_did():
     c = Cluster("tocsin", "tocsin", config=config(strict_sink()))
     post_silence(c.nodes[0].port, silence({"alertname": "Silenced"}, comment="being fixed"))
     post_alerts(c.nodes[0].port, *[alert(name) for name in [*FATES, "Source"] if name != "Unknown"])
@@ -373,7 +373,7 @@ def replicas(port):
     return {n["name"]: n["troubles"] for n in get_json(port, "/api/v2/tocsin/cluster")["replicas"]}
 
 
-def replicas_that_differ_or_are_gone_are_named():
+def test_replicas_that_differ_or_are_gone_are_named():
     c = Cluster("tocsin", "tocsin", "tocsin", "am")
     ask = lambda node: get_json(node.port, "/api/v2/tocsin/cluster")
     names = {node.port: node.status()["name"] for node in c.nodes}
@@ -394,7 +394,7 @@ def replicas_that_differ_or_are_gone_are_named():
     wait_for("who said good-bye is not missed", lambda: names[c.nodes[1].port] not in replicas(c.nodes[0].port), 30)
 
 
-def an_acknowledgement_ends_with_its_alert():
+def test_an_acknowledgement_ends_with_its_alert():
     sink = strict_sink()
     s = Server((config(sink)).replace("group_interval: 1s", "group_interval: 3s"))
     firing = lambda: get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DTold")
@@ -412,13 +412,13 @@ def an_acknowledgement_ends_with_its_alert():
     true_reason(s.port, "Told", "of ann. pager/webhook[0] was told")
 
 
-def one_that_never_met_its_peers_says_so():
+def test_one_that_never_met_its_peers_says_so():
     s = Server("route: {receiver: all}\nreceivers: [{name: all}]\n", cluster=f"127.0.0.1:{free_port()}",
                extra=[f"--cluster.peer=127.0.0.1:{free_port()}", "--cluster.settle-timeout=0s"])
     wait_for("the trouble", lambda: list(replicas(s.port).values()) == [["has never reached 1 of its peers"]])
 
 
-def replicas_that_are_stopped_at_once_end_at_once():
+def test_replicas_that_are_stopped_at_once_end_at_once():
     c = Cluster("tocsin", "tocsin", "tocsin")
     wait_for("a cluster", lambda: all(len(node.status()["peers"]) == 3 for node in c.nodes))
     started = time.monotonic()
@@ -427,15 +427,3 @@ def replicas_that_are_stopped_at_once_end_at_once():
     for node in c.nodes:
         node.p.wait(20)
     assert time.monotonic() - started < 8, "they waited for each other"
-
-
-main([each_fate_has_its_true_reason_also_after_a_kill, what_happened_is_told_newest_first, every_replica_knows_what_one_of_them_did,
-      replicas_that_differ_or_are_gone_are_named, one_that_never_met_its_peers_says_so, replicas_that_are_stopped_at_once_end_at_once,
-      an_acknowledgement_ends_with_its_alert, that_its_group_was_told_does_not_mean_that_an_alert_was,
-      the_morning_after_it_is_known_what_muted_an_alert_and_that_it_ran_out, a_torn_end_of_the_file_costs_nothing_that_comes_later,
-      labels_steer_no_terminal_and_hide_no_group, replicas_that_did_not_hear_each_other_are_why_it_was_told_twice,
-      alerts_are_counted_by_hour_route_and_muter, a_receiver_that_hangs_was_not_reached, the_past_is_not_judged_by_the_routes_of_today,
-      each_alert_of_a_group_has_its_own_story, what_is_cut_or_not_listed_is_not_called_told,
-      an_alert_that_flaps_between_two_flushes_was_not_told_anew, a_replica_that_had_left_under_its_name_hears_what_it_missed,
-      a_replica_that_was_away_knows_when_an_alert_ended, changes_and_due_groups_are_told_while_they_are_news, what_has_not_changed_is_not_sent_again,
-      an_alert_that_never_came_is_held_up_in_its_rule_and_has_the_rule_s_labels, nobody_was_told_comes_with_its_reason])

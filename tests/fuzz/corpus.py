@@ -1,14 +1,20 @@
-"""The inputs that are kept for a fuzz target.
+"""Runs a fuzz target on its stored inputs, or searches for new ones.
 
-corpus/NAME/     seeds made by hand, and inputs that once failed: a file each, kept for good
-corpus/NAME.txt  few short inputs that reach what the search has reached: a line each, percent-encoded; `./dev fuzz --keep` renews it
+    corpus.py replay PROGRAM
+    corpus.py search PROGRAM
 
-A search is not repeatable, whatever its seed: libFuzzer learns from compared values, addresses among them. So `./dev test` runs
-the kept inputs, and fails only for what was changed; `./dev fuzz` and `./dev test --long` search from there.
+corpus/NAME/ holds hand-written seeds and inputs that once failed, one in each file.
+corpus/NAME.txt holds a small set of inputs that reaches the code which the last search reached.
+It has one percent-encoded input on each line.
+
+A search is not repeatable even with a fixed seed, because libFuzzer learns from compared values,
+including addresses. The tests therefore only replay. A search runs for TOCSIN_SECONDS (default
+600), and updates corpus/NAME.txt afterwards if TOCSIN_KEEP is set.
 """
 import os
 import string
 import subprocess
+import sys
 import tempfile
 import urllib.parse
 
@@ -40,3 +46,26 @@ def keep(program, found):
         lines.pop()
     with open(os.path.join(KEPT, name + ".txt"), "w", encoding="ascii") as f:
         f.writelines(sorted(lines))
+
+
+def main(action, program):
+    name = os.path.basename(program)
+    found = os.path.join(os.path.dirname(os.path.dirname(program)), "corpus", name)
+    os.makedirs(found, exist_ok=True)
+    options = ["-timeout=60", "-rss_limit_mb=2048", "-verbosity=0", "-print_funcs=0", f"-artifact_prefix={found}-"]
+    if action == "search":
+        options += [f"-max_total_time={os.environ.get('TOCSIN_SECONDS') or 600}", found]
+    else:
+        options += ["-runs=0"]
+
+    with tempfile.TemporaryDirectory() as tempfile.tempdir:
+        status = subprocess.run([program, *options, *folders(name)], check=False).returncode
+        if status == 0 and action == "search" and os.environ.get("TOCSIN_KEEP"):
+            keep(program, found)
+    return status
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 3 or sys.argv[1] not in ("replay", "search"):
+        sys.exit(__doc__)
+    sys.exit(main(*sys.argv[1:]))

@@ -1,4 +1,5 @@
-/* Stands in for libFuzzer where gcc counts lines: gives a target each file of the folders that are named. */
+/* Replaces libFuzzer in gcc builds: passes every file in the named directories to the fuzz target.
+ * Arguments that start with a dash are options for libFuzzer and are ignored. */
 #include <ftw.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -24,7 +25,7 @@ static int replay(const char *path, const struct stat *st, int kind)
 int main(int argc, char **argv)
 {
     for (int i = 1; i < argc; i++)
-        if (ftw(argv[i], replay, 4) != 0)
+        if (argv[i][0] != '-' && ftw(argv[i], replay, 4) != 0)
             return 1;
     return 0;
 }

@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #define COLUMNS   116
@@ -380,7 +381,8 @@ static int run_file(struct arena *a, const char *path)
                                         .test_func = run_claim,
                                         .initial_state = &claims[i] };
     }
-    int failed = _cmocka_run_group_tests(path, tests, n, NULL, NULL);
+    /* The group name becomes part of the name of a report file, so it must not contain a slash. */
+    int failed = _cmocka_run_group_tests(strrchr(path, '/') + 1, tests, n, NULL, NULL);
     if (s.writes && !failed)
         write_file(claims, n);
     for (size_t i = 0; i < n; i++)

@@ -15,7 +15,6 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #define NODES_MAX   8
 #define ALERTS      60
@@ -334,7 +333,7 @@ static bool run_seed(uint64_t seed)
 
 int main(int argc, char **argv)
 {
-    uint64_t count = 3, seeds = 30, seed = (uint64_t)time(NULL) * 1000003;
+    uint64_t count = 3, seeds = 30, seed = 1;
     crypto_init();
     for (int i = 1; i + 1 < argc; i += 2) {
         struct str flag = str_c(argv[i]);

@@ -16,7 +16,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 struct run {
     struct world *world;
@@ -285,8 +284,7 @@ static void table(void)
 
 int main(int argc, char **argv)
 {
-    uint64_t nodes = 5, seeds = 100, seed = 0;
-    bool seed_given = false;
+    uint64_t nodes = 5, seeds = 100, seed = 1;
     crypto_init();
     log_configure(LOG_ERROR, LOG_LOGFMT);
     for (int i = 1; i < argc; i++) {
@@ -303,15 +301,12 @@ int main(int argc, char **argv)
             fprintf(stderr, "usage: mesh_sim [--nodes N] [--seeds K] [--seed S] | --table\n");
             return 2;
         }
-        seed_given = seed_given || value == &seed;
         i++;
     }
     if (nodes < 1 || nodes > 64) {
         fprintf(stderr, "--nodes: 1 to 64\n");
         return 2;
     }
-    if (!seed_given)
-        seed = (uint64_t)time(NULL) * 1000003;
     printf("seed=0x%llx\n", (unsigned long long)seed);
     fflush(stdout);
     uint64_t passed = 0;

@@ -858,6 +858,6 @@ int main(int argc, char **argv)
         else
             run(seed, ops);
     }
-    printf("%llu passed, 0 failed, 0 skipped\n", (unsigned long long)seeds);
+    printf("%llu passed, 0 failed\n", (unsigned long long)seeds);
     return 0;
 }

@@ -133,10 +133,17 @@ static void large_requests_get_their_own_block(void **state)
     (void)state;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    char *p = arena_alloc(&a, 10u << 20);
-    p[(10u << 20) - 1] = 1;
-    char *q = arena_alloc(&a, 16);
-    *q = 1;
+    const size_t large_bytes = 10u << 20;
+    char *large = arena_alloc(&a, large_bytes);
+    char *small = arena_alloc(&a, 16);
+    large[large_bytes - 1] = 1;
+    *small = 2;
+
+    /* The allocations do not overlap, and the large one does not inflate later blocks. */
+    assert_true((uintptr_t)small >= (uintptr_t)large + large_bytes || (uintptr_t)small + 16 <= (uintptr_t)large);
+    assert_int_equal(large[large_bytes - 1], 1);
+    assert_int_equal(a.used_bytes, large_bytes + 16);
+    assert_true(a.block_bytes < large_bytes);
     arena_deinit(&a);
 }
 

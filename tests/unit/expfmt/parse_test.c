@@ -5,6 +5,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "lib/skip.h"
+
 #include "base/mem.h"
 #include "base/num.h"
 #include "base/rng.h"
@@ -363,7 +365,7 @@ static void a_histogram_reserves_room_for_what_it_has_not_for_its_size(void **st
 {
     (void)state;
     if (!__sanitizer_get_current_allocated_bytes)
-        skip();
+        SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     struct buf page = { 0 };
     struct err err;
     enum expfmt_entry e = EXPFMT_COMMENT;

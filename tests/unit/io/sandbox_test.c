@@ -24,6 +24,8 @@
 
 #include <cmocka.h>
 
+#include "lib/skip.h"
+
 enum { NOT_OFFERED = 1 }; /* any other exit code is the line that did not hold */
 #define HOLDS(what)       ((what) ? (void)0 : _exit(__LINE__))
 #define FAILS(call, code) HOLDS((call) < 0 && errno == (code))
@@ -44,7 +46,7 @@ static void in_a_child(void (*attempts)(struct err *err))
     assert_true(fs_remove_tree(fs_posix(), str_c(folder), &err));
     assert_true(WIFEXITED(status));
     if (WEXITSTATUS(status) == NOT_OFFERED)
-        skip();
+        SKIP_BECAUSE("the kernel has no Landlock or no seccomp");
     assert_int_equal(WEXITSTATUS(status), 0);
 }
 

@@ -4,6 +4,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "lib/skip.h"
+
 #include "io/udp.h"
 #include "unit/io/net_fixture.h"
 
@@ -107,9 +109,9 @@ static void a_dual_stack_socket_speaks_ipv4_by_its_short_addresses(void **state)
     struct side a, b;
     struct err err;
     struct udp *probe = udp_open(l, &any, 0, on_packet, &a, &err);
-    if (!probe) { /* a machine without IPv6 */
+    if (!probe) {
         loop_free(l);
-        skip();
+        SKIP_BECAUSE("the machine has no IPv6");
     }
     udp_close(probe);
     open_side(l, &a, &any);

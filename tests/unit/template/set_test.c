@@ -4,6 +4,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "lib/skip.h"
+
 #include "lib/alloc_count.h"
 #include "regex/effort.h"
 #include "template/template.h"
@@ -250,7 +252,7 @@ static void expressions_made_in_a_loop_do_not_pile_up(void **state)
     struct template_run run = { 0 };
     (void)state;
     if (!__sanitizer_get_current_allocated_bytes)
-        skip();
+        SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     begin(&f, "");
     size_t before = __sanitizer_get_current_allocated_bytes();
     assert_true(render(&f, &run, "{{ range 4000 }}{{ if match (printf \"^a.%d+$\" .) \"ab3999\" }}{{ . }}{{ end }}{{ end }}"));
@@ -598,7 +600,7 @@ static void a_long_result_does_not_leave_its_buffer_with_the_renderer(void **sta
     struct arena a;
     (void)state;
     if (!__sanitizer_get_current_allocated_bytes)
-        skip();
+        SKIP_BECAUSE("the allocation counter needs AddressSanitizer");
     begin(&f, "");
     size_t before = __sanitizer_get_current_allocated_bytes();
     arena_init(&a, ARENA_NO_LIMIT);

@@ -467,14 +467,12 @@ static bool has_unbegun(struct memfs *m)
     return found;
 }
 
+#ifndef __SANITIZE_THREAD__ /* The test has one thread, and takes minutes under TSan. */
 /* Power goes at every change of files, with every kind of leftover: no file of chunks is there without its whole header, and
  * what was not one yet is cleaned away. */
 static void a_power_cut_leaves_no_torn_file_of_chunks(void **state)
 {
     (void)state;
-#ifdef __SANITIZE_THREAD__
-    skip(); /* minutes of one thread's work */
-#endif
     struct memfs *m = memfs_new();
     uint64_t left_over = 0;
     fill_a_chunk(m, false);
@@ -496,6 +494,7 @@ static void a_power_cut_leaves_no_torn_file_of_chunks(void **state)
     }
     assert_true(left_over > 0);
 }
+#endif
 
 static size_t samples_with_snapshot(struct memfs *m, bool killed)
 {
@@ -1009,7 +1008,9 @@ int main(void)
         cmocka_unit_test(the_window_for_late_samples_includes_its_first_instant),
         cmocka_unit_test(a_query_that_begins_at_the_last_sample_of_a_block_finds_it),
         cmocka_unit_test(late_samples_outlive_the_chunks_that_their_log_names),
+#ifndef __SANITIZE_THREAD__
         cmocka_unit_test(a_power_cut_leaves_no_torn_file_of_chunks),
+#endif
         cmocka_unit_test(a_power_cut_after_a_stop_with_a_snapshot_costs_nothing),
         cmocka_unit_test(a_damaged_log_costs_nothing_that_memory_has),
         cmocka_unit_test(a_log_that_somebody_removed_is_written_again),

@@ -1,0 +1,250 @@
+# Builds the test programs and registers every test with CTest.
+#
+# The kind of build decides which tests it contains:
+#
+#   debug    unit tests, conformance runners, short simulations, lint, most end-to-end tests
+#   release  full simulations, and the end-to-end modules that are marked `release`
+#   tsan     the unit tests of threaded code, and the end-to-end modules that are marked `tsan`
+#   fuzz     the fuzz targets, which replay their stored inputs
+#
+# Programs of the other kinds can still be built by name. Each test has two labels: its suite (unit,
+# conformance, sim, lint, e2e, fuzz) and its tier (quick, extended, long). The long tier runs only
+# with `ctest -C Long`.
+pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
+
+if(TOCSIN_FUZZ)
+  set(BUILD_KIND fuzz)
+elseif(TOCSIN_SANITIZE STREQUAL "thread")
+  set(BUILD_KIND tsan)
+elseif(CMAKE_BUILD_TYPE STREQUAL "Debug")
+  set(BUILD_KIND debug)
+else()
+  set(BUILD_KIND release)
+endif()
+
+set(TOCSIN_CASES "" CACHE PATH "A larger set of recorded cases for the extended tier (optional)")
+set(REPORTS ${PROJECT_BINARY_DIR}/reports)
+file(MAKE_DIRECTORY ${REPORTS})
+
+# Debian's pytest and selenium belong to /usr/bin/python3, which may not be first in PATH.
+function(has_pytest result candidate)
+  execute_process(COMMAND ${candidate} -c "import pytest" RESULT_VARIABLE status OUTPUT_QUIET ERROR_QUIET)
+  if(NOT status EQUAL 0)
+    set(${result} FALSE PARENT_SCOPE)
+  endif()
+endfunction()
+find_program(PYTEST_PYTHON python3 HINTS /usr/bin VALIDATOR has_pytest)
+
+# register_test(NAME SUITE TIER COMMAND program argument... [ENVIRONMENT NAME=value...])
+function(register_test name suite tier)
+  cmake_parse_arguments(PARSE_ARGV 3 arg "" "" "COMMAND;ENVIRONMENT")
+  set(timeout_s 1200)
+  set(configurations "")
+  if(tier STREQUAL "long")
+    set(timeout_s 7200)
+    set(configurations CONFIGURATIONS Long)
+  endif()
+  add_test(NAME ${name} COMMAND ${arg_COMMAND} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} ${configurations})
+  list(APPEND arg_ENVIRONMENT
+    ASAN_OPTIONS=detect_leaks=1:allocator_may_return_null=0
+    UBSAN_OPTIONS=print_stacktrace=1
+    TSAN_OPTIONS=second_deadlock_stack=1:halt_on_error=1)
+  set_tests_properties(${name} PROPERTIES LABELS "${suite};${tier}" TIMEOUT ${timeout_s} ENVIRONMENT "${arg_ENVIRONMENT}")
+endfunction()
+
+# add_test_program(TARGET SUBDIRECTORY SOURCE LIBRARY...) defines a program that `all` does not
+# build until use_test_program() is called for it.
+function(add_test_program target subdirectory source)
+  add_executable(${target} EXCLUDE_FROM_ALL ${source})
+  target_link_libraries(${target} PRIVATE tocsin_testlib ${ARGN})
+  set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/${subdirectory})
+endfunction()
+
+function(use_test_program target)
+  set_target_properties(${target} PROPERTIES EXCLUDE_FROM_ALL FALSE)
+endfunction()
+
+# The fixture library links only base, so that a unit test does not have to build all of src/.
+file(GLOB_RECURSE lib_sources CONFIGURE_DEPENDS tests/lib/*.c)
+add_library(tocsin_testlib STATIC EXCLUDE_FROM_ALL ${lib_sources})
+target_include_directories(tocsin_testlib PUBLIC ${PROJECT_SOURCE_DIR}/tests)
+target_link_libraries(tocsin_testlib PUBLIC tocsin_base PkgConfig::CMOCKA PkgConfig::JANSSON)
+
+# ---- Unit tests: tests/unit/<directory>/<name>_test.c ----
+# A unit test links its own library and the ones below it. The exceptions need the configuration
+# loader, or the label and duration parsers that tests/lib/scenario.c uses.
+set(TEST_LIBS_dispatch tocsin_config)
+set(TEST_LIBS_scrape tocsin_config)
+set(TEST_LIBS_http tocsin_model)
+set(TEST_LIBS_regex tocsin_model)
+set(TEST_LIBS_yaml tocsin_model)
+set(THREADED_DIRECTORIES base io tsdb)
+
+foreach(directory IN LISTS ALL_FOLDERS)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS tests/unit/${directory}/*_test.c)
+  foreach(source IN LISTS sources)
+    get_filename_component(name ${source} NAME_WE)
+    set(target unit_${directory}_${name})
+    add_test_program(${target} unit ${source} ${TEST_LIBS_${directory}} tocsin_${directory})
+    if(BUILD_KIND STREQUAL "debug")
+      set(tier quick)
+    elseif(BUILD_KIND STREQUAL "tsan" AND directory IN_LIST THREADED_DIRECTORIES)
+      set(tier extended)
+    else()
+      continue()
+    endif()
+    use_test_program(${target})
+    # cmocka writes one JUnit file for each group (%g) when CMOCKA_MESSAGE_OUTPUT=xml is set.
+    register_test(${target} unit ${tier} COMMAND ${target} ENVIRONMENT CMOCKA_XML_FILE=${REPORTS}/${target}.%g.xml)
+  endforeach()
+endforeach()
+
+# ---- Conformance runners: tests/conformance/<name>.c ----
+set(RUNNERS_WITHOUT_BUNDLED_CASES aead kubernetes_sd promql_testdata)
+
+file(GLOB sources CONFIGURE_DEPENDS tests/conformance/*.c)
+foreach(source IN LISTS sources)
+  get_filename_component(name ${source} NAME_WE)
+  set(target conformance_${name})
+  add_test_program(${target} conformance ${source} ${ALL_LIBRARIES})
+  if(BUILD_KIND STREQUAL "debug")
+    use_test_program(${target})
+    if(NOT name IN_LIST RUNNERS_WITHOUT_BUNDLED_CASES)
+      register_test(${target} conformance quick COMMAND ${target} ENVIRONMENT TOCSIN_CASES=)
+    endif()
+    if(TOCSIN_CASES)
+      register_test(${target}.external conformance extended COMMAND ${target} ENVIRONMENT TOCSIN_CASES=${TOCSIN_CASES})
+    endif()
+  endif()
+endforeach()
+
+# ---- Simulations: tests/sim/<name>.c ----
+file(GLOB sources CONFIGURE_DEPENDS tests/sim/*.c)
+foreach(source IN LISTS sources)
+  get_filename_component(name ${source} NAME_WE)
+  add_test_program(sim_${name} sim ${source} ${ALL_LIBRARIES})
+  if(BUILD_KIND MATCHES "debug|release")
+    use_test_program(sim_${name})
+  endif()
+endforeach()
+
+# register_simulation(NAME QUICK SANITIZED OPTIMIZED LONG [ARGUMENT...]) takes the number of seeds
+# for each tier. The part of NAME before a dot is the program.
+function(register_simulation name quick sanitized optimized long)
+  string(REGEX REPLACE "[.].*" "" target sim_${name})
+  if(BUILD_KIND STREQUAL "debug")
+    register_test(sim_${name}.quick sim quick COMMAND ${target} ${ARGN} --seeds ${quick})
+    if(sanitized GREATER quick)
+      register_test(sim_${name} sim extended COMMAND ${target} ${ARGN} --seeds ${sanitized})
+    endif()
+  elseif(BUILD_KIND STREQUAL "release")
+    register_test(sim_${name} sim extended COMMAND ${target} ${ARGN} --seeds ${optimized})
+    register_test(sim_${name}.long sim long COMMAND ${target} ${ARGN} --seeds ${long})
+  endif()
+endfunction()
+
+#                   name            quick sanitized optimized long
+register_simulation(cluster_sim     30    300       10000     30000 --jobs 1)
+register_simulation(compactor_sim   5     30        300       3000  --jobs 1)
+register_simulation(dispatch_peers  100   100       100       10000)
+register_simulation(dispatch_sim    100   300       10000     50000)
+register_simulation(keeper_sim      40    300       10000     50000)
+register_simulation(mesh_alerts     10    30        30        1000)
+register_simulation(mesh_sim        20    50        2000      10000 --nodes 5)
+register_simulation(rules_sim       10    20        200       5000  --jobs 1)
+register_simulation(tsdb_model      1     3         20        200)
+register_simulation(tsdb_model.cuts 1     1         4         100   --cuts)
+if(BUILD_KIND STREQUAL "release")
+  register_test(sim_tsdb_model.many_operations sim long COMMAND sim_tsdb_model --seeds 20 --ops 100000)
+endif()
+
+# ---- Lint ----
+if(BUILD_KIND STREQUAL "debug")
+  register_test(lint_tidy lint quick COMMAND python3 tools/tidy.py)
+  register_test(lint_purity lint quick COMMAND python3 tools/cores.py ${PROJECT_BINARY_DIR})
+  register_test(lint_cppcheck lint extended COMMAND python3 tools/analyze.py)
+  set_tests_properties(lint_cppcheck PROPERTIES SKIP_RETURN_CODE 77)
+endif()
+
+# ---- End-to-end tests: tests/e2e/<name>_test.py ----
+# Each module runs in its own pytest process, because modules change resource limits and leave
+# servers running for their later tests. pytest.ini describes the markers.
+add_test_program(e2e_gossip_peer e2e tests/e2e/gossip_peer.c ${ALL_LIBRARIES})
+if(BUILD_KIND STREQUAL "debug")
+  use_test_program(e2e_gossip_peer)
+endif()
+
+function(register_pytest name tier source selection)
+  register_test(${name} e2e ${tier}
+    COMMAND ${PYTEST_PYTHON} -m pytest ${source} -m ${selection} --junitxml=${REPORTS}/${name}.pytest.xml
+    ENVIRONMENT TOCSIN_BIN=${PROJECT_BINARY_DIR} ${ARGN})
+  set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 5) # pytest selected no test.
+endfunction()
+
+file(GLOB sources CONFIGURE_DEPENDS tests/e2e/*_test.py)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${sources})
+if(NOT PYTEST_PYTHON)
+  set(sources "")
+  register_test(e2e e2e quick COMMAND sh -c "echo 'SKIP: optional program is missing: pytest' && exit 77")
+  set_tests_properties(e2e PROPERTIES SKIP_RETURN_CODE 77)
+endif()
+foreach(source IN LISTS sources)
+  get_filename_component(name ${source} NAME_WE)
+  file(STRINGS ${source} module_markers REGEX "^pytestmark = ")
+  file(STRINGS ${source} test_markers REGEX "^@pytest[.]mark[.]")
+  set(module_kind debug)
+  if(module_markers MATCHES "mark[.](release|tsan)")
+    set(module_kind ${CMAKE_MATCH_1})
+  endif()
+
+  if(BUILD_KIND STREQUAL "debug" AND "${module_markers};${test_markers}" MATCHES "mark[.]quick")
+    register_pytest(e2e_${name}.quick quick ${source} quick)
+  endif()
+  if(NOT BUILD_KIND STREQUAL module_kind)
+    continue()
+  endif()
+
+  set(selection "not external_cases")
+  if(TOCSIN_CASES)
+    set(selection "(external_cases or not external_cases)")
+  endif()
+  register_pytest(e2e_${name}.long long ${source} ${selection} TOCSIN_LONG=1 TOCSIN_CASES=${TOCSIN_CASES})
+  if(BUILD_KIND STREQUAL "debug")
+    string(APPEND selection " and not quick")
+  endif()
+  if(NOT module_markers MATCHES "mark[.](long|quick)")
+    register_pytest(e2e_${name} extended ${source} "${selection} and not long" TOCSIN_CASES=${TOCSIN_CASES})
+  endif()
+endforeach()
+
+# ---- Fuzz targets: tests/fuzz/<name>_fuzz.c ----
+# Without libFuzzer a target is linked with a main() that replays files. Coverage runs use that.
+file(GLOB sources CONFIGURE_DEPENDS tests/fuzz/*_fuzz.c)
+foreach(source IN LISTS sources)
+  get_filename_component(target ${source} NAME_WE)
+  add_test_program(${target} fuzz ${source} ${ALL_LIBRARIES})
+  target_compile_options(${target} PRIVATE -Wno-missing-prototypes) # The entry point has no header.
+  if(TOCSIN_FUZZ)
+    target_link_options(${target} PRIVATE -fsanitize=fuzzer)
+    register_test(${target}.search fuzz long COMMAND python3 tests/fuzz/corpus.py search $<TARGET_FILE:${target}>)
+  else()
+    target_sources(${target} PRIVATE tests/fuzz/replay.c)
+    target_compile_options(${target} PRIVATE -w) # The clang build reports the warnings.
+  endif()
+  if(TOCSIN_FUZZ OR TOCSIN_COVERAGE)
+    use_test_program(${target})
+    register_test(${target} fuzz extended COMMAND python3 tests/fuzz/corpus.py replay $<TARGET_FILE:${target}>)
+  endif()
+endforeach()
+
+# ---- Microbenchmarks: bench/<name>.c. They are built by name and are not tests. ----
+file(GLOB sources CONFIGURE_DEPENDS bench/*.c)
+foreach(source IN LISTS sources)
+  get_filename_component(name ${source} NAME_WE)
+  add_test_program(bench_${name} bench ${source} ${ALL_LIBRARIES})
+endforeach()
+
+# The TSan and fuzz builds need no documentation generator and no command-line client.
+if(BUILD_KIND MATCHES "tsan|fuzz")
+  set_target_properties(gen_docs tocsinctl PROPERTIES EXCLUDE_FROM_ALL TRUE)
+endif()

@@ -1,0 +1,99 @@
+"""Summarizes the JUnit reports that CTest, cmocka and pytest wrote.
+
+    test_summary.py REPORT_DIRECTORY...
+
+Each directory holds one ctest-*.xml file for each run of CTest, and the reports of single
+programs. The last line of the output counts tests: a cmocka or pytest case is one test, and so is
+every other program. Seeds, recorded cases and linted files are reported on a line of their own.
+
+A cmocka or pytest program that reports no test has failed. If CI is set, a skipped test also
+fails, unless the reason is a missing optional program. The exit status is 1 if anything failed.
+"""
+import collections
+import glob
+import os
+import re
+import sys
+import xml.etree.ElementTree as ElementTree
+
+Result = collections.namedtuple("Result", "name status detail")
+
+EXPECTED_SKIP = "optional program is missing"
+ITEMS_OF_SUITE = {"sim": "simulation seeds", "conformance": "recorded cases", "lint": "file checks"}
+
+
+def case_results(directory, program, skip_reasons):
+    """Yields the result of each case in the reports that cmocka or pytest wrote for one program."""
+    pattern = f"{program}.pytest.xml" if program.startswith("e2e") else f"{program}.*.xml"
+    for path in sorted(glob.glob(os.path.join(directory, pattern))):
+        # cmocka does not escape names, so its reports are not always well-formed XML.
+        with open(path, encoding="utf-8", errors="replace") as file:
+            text = re.sub(r'(?<=<testcase name=").*(?=" time=")', escape, file.read())
+        for case in ElementTree.fromstring(re.sub(r"[\0-\x08\x0b-\x1f]", "?", text)).iter("testcase"):
+            name = f"{program}: {case.get('name')}"
+            problems = case.findall("failure") + case.findall("error")
+            skipped = case.find("skipped")
+            if problems:
+                yield Result(name, "failed", problems[0].get("message") or problems[0].text or "")
+            elif skipped is not None:
+                reason = " ".join(filter(None, [skipped.get("message"), skipped.text]))
+                yield Result(name, "skipped", reason or next(skip_reasons, "no reason was given"))
+            else:
+                yield Result(name, "passed", "")
+
+
+def escape(match):
+    return match[0].replace("&", "&amp;").replace("<", "&lt;").replace('"', "&quot;")
+
+
+def program_results(directory, test):
+    """Returns the results for one test of CTest, which is a whole program."""
+    program, output = test.get("name"), test.findtext("system-out") or ""
+    skip_reasons = iter(re.findall(r"^SKIP: (.*)", output, re.M))
+    has_cases = program.startswith(("unit_", "e2e_"))
+    results = list(case_results(directory, program, skip_reasons)) if has_cases else []
+
+    if test.get("status") == "fail" and not any(r.status == "failed" for r in results):
+        results.append(Result(program, "failed", "The program crashed, timed out or exited with an error."))
+    elif not results and has_cases:
+        results.append(Result(program, "failed", "The program reported no test."))
+    elif not results and test.get("status") != "run":
+        reason = next(skip_reasons, None)
+        results.append(Result(program, "skipped" if reason else "failed", reason or "The program did not run."))
+    elif not results:
+        results.append(Result(program, "passed", ""))
+    return results
+
+
+def main(directories):
+    results, items = [], collections.Counter()
+    for directory in directories:
+        for path in sorted(glob.glob(os.path.join(directory, "ctest-*.xml"))):
+            for test in ElementTree.parse(path).iter("testcase"):
+                found = program_results(directory, test)
+                kind = ITEMS_OF_SUITE.get(test.get("name").split("_")[0])
+                if kind and found[0].status == "passed":
+                    counts = re.findall(r"^(\d+) passed, 0 failed", test.findtext("system-out") or "", re.M)
+                    if not counts or counts[-1] == "0":
+                        found = [Result(test.get("name"), "failed", "The program checked nothing.")]
+                    items[kind] += int(counts[-1]) if counts else 0
+                results += found
+
+    if os.environ.get("CI"):
+        results = [Result(r.name, "failed", f"CI does not accept this skip: {r.detail}")
+                   if r.status == "skipped" and EXPECTED_SKIP not in r.detail else r for r in results]
+    for status in ("skipped", "failed"):
+        for result in results:
+            if result.status == status:
+                print(f"{status.upper()} {result.name}: {result.detail.strip()[:2000]}")
+
+    if items:
+        print("Not counted as tests: " + ", ".join(f"{count:,} {kind}" for kind, count in items.items()))
+    totals = collections.Counter(result.status for result in results)
+    skipped = f", {totals['skipped']} skipped" if totals["skipped"] else ""
+    print(f"{totals['passed']} passed, {totals['failed']} failed{skipped}")
+    return 1 if totals["failed"] or not totals["passed"] else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
