@@ -1,249 +1,515 @@
-/* amtool's verbs and those beside them. One row a command, one row a flag; help, completion and the man page come from here. */
+/* The commands of tocsinctl that correspond to amtool's, and tocsin's own additions.
+ *
+ * Parsing, --help, shell completion and the man page all derive from these tables. Every command
+ * needs a one-line summary and at least one example. promtool_commands.c has the other commands. */
 #include "ctl/ctl.h"
 
 #include "base/compiler.h"
 #include "ctl/commands_int.h"
 
 static const struct flag global_flags[] = {
-    F(STR, date_format, "date.format", 0, CTL_DATE_FORMAT, "Format of date output; \"relative\" says how long ago or from now"),
-    F(BOOL, verbose, "verbose", 'v', "false", "Verbose running information"),
-    F(STRS, urls, "alertmanager.url", 0, NULL, "Alertmanager to talk to; repeated for its replicas: lists show what any of them has"),
-    F(ENUM, output, "output", 'o', "simple", "Output formatter (simple, extended, json)", .choices = "simple,extended,json"),
-    F(GO_DURATION, timeout_ns, "timeout", 0, "30s", "Timeout for the executed command"),
-    F(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL, "HTTP client configuration file to connect to Alertmanager.", .placeholder = "<filename>"),
-    F(BOOL, version_check, "version-check", 0, "true", "Check alertmanager version. Use --no-version-check to disable."),
-    F(STRS, enable_features, "enable-feature", 0, NULL, "Experimental features to enable.", .placeholder = "NAME,.."),
+    FLAGS_HEADING("Connection flags"),
+    F(STRS, urls, "alertmanager.url", 0, NULL,
+      "Base URL of the tocsin or Alertmanager server. Repeat it for each replica: queries merge "
+      "their results, and other commands use the first that responds.",
+      .placeholder = "URL"),
+    HTTP_CONFIG,
+    F(GO_DURATION, timeout_ns, "timeout", 0, "30s",
+      "Give up when the server has not responded within this time."),
+    F(BOOL, version_check, "version-check", 0, "true",
+      "Warn when the server's release differs from that of this client."),
+
+    FLAGS_HEADING("Output flags"),
+    F(ENUM, output, "output", 'o', "simple",
+      "Print a short table, a table with all fields, or JSON for scripts.",
+      .choices = "simple,extended,json"),
+    F(STR, date_format, "date.format", 0, CTL_DATE_FORMAT,
+      "Go time layout for timestamps, or \"relative\" for the distance from now. Simple tables on "
+      "a terminal use relative times by default.",
+      .placeholder = "LAYOUT"),
+    F(BOOL, verbose, "verbose", 'v', "false",
+      "Print the warnings and notes that otherwise appear only on a terminal."),
+
+    FLAGS_HEADING("Feature flags"),
+    F(STRS, enable_features, "enable-feature", 0, NULL,
+      "Optional matcher or PromQL features to turn on, separated by commas, such as "
+      "utf8-strict-mode. Use the same list as the server.",
+      .placeholder = "NAME,..."),
 };
 
-static const struct command_arg matcher_args[] = { ARG(matchers, "matcher-groups", true, "Query filter") };
-static const struct command_arg label_args[] = { ARG(matchers, "labels", true, "List of labels to be included with the alert") };
-static const struct command_arg expire_args[] = { ARG(ids, "silence-ids", true, "Ids of silences to expire") };
-static const struct command_arg update_args[] = { ARG(ids, "update-ids", true, "Silence IDs to update") };
+#define MATCHER_SYNTAX                                                                             \
+    "A matcher has the form name=value, name!=value, name=~regex or name!~regex, and all "         \
+    "matchers must match. A plain word as the first argument is short for alertname=WORD."
+#define TIME_SYNTAX "an RFC 3339 timestamp such as 2030-01-31T18:00:00Z"
+
+static const struct command_arg matcher_args[] = {
+    ARG(matchers, "matcher", true, "Label matcher that selects alerts."),
+};
+
+#define AUTHOR                                                                                     \
+    F(STR, author, "author", 'a', NULL,                                                            \
+      "Name to record as the creator. The default is your login name.", .placeholder = "NAME")
+#define RECEIVER                                                                                   \
+    F(STR, receiver, "receiver", 'r', NULL,                                                        \
+      "Include only alerts that are routed to a receiver whose name matches this regular "         \
+      "expression.",                                                                               \
+      .placeholder = "REGEX")
+#define POLLING                                                                                    \
+    F(GO_DURATION, watch_interval_ns, "interval", 0, "2s", "Time between polls of the server."),   \
+        F(I64, watch_polls, "count", 0, "0",                                                       \
+          "Exit after this many polls. With 0, run until interrupted.")
 
 /* ---- alert ---- */
 
-#define MATCHER_EXAMPLES(verb, things)                                                                                 \
-    "Matchers are written name=value, name!=value, name=~regex or name!~regex:\n\n"                                    \
-    "    " verb " alertname=foo node=bar\n"                                                                            \
-    "    " verb " foo node=bar\n"                                                                                      \
-    "    " verb " 'alertname=~foo.*'\n\n"                                                                              \
-    "A first argument that is no matcher is the name of the alert. All matchers must hold for " things "."
-#define TIME_TEXT "RFC3339 format 2006-01-02T15:04:05-07:00"
-
 static const struct flag alert_query_flags[] = {
-    F(BOOL, inhibited, "inhibited", 'i', "false", "Show inhibited alerts"),
-    F(BOOL, silenced, "silenced", 's', "false", "Show silenced alerts"),
-    F(BOOL, active, "active", 'a', "false", "Show active alerts"),
-    F(BOOL, unprocessed, "unprocessed", 'u', "false", "Show unprocessed alerts"),
-    F(STR, receiver, "receiver", 'r', NULL, "Show alerts matching receiver (Supports regex syntax)"),
+    F(BOOL, active, "active", 'a', "false",
+      "Include alerts that are neither silenced nor inhibited."),
+    F(BOOL, silenced, "silenced", 's', "false", "Include alerts that a silence mutes."),
+    F(BOOL, inhibited, "inhibited", 'i', "false", "Include alerts that an inhibition rule mutes."),
+    F(BOOL, unprocessed, "unprocessed", 'u', "false",
+      "Include alerts whose state the server has not determined yet."),
+    RECEIVER,
 };
 static const struct flag alert_add_flags[] = {
-    F(STR, generator_url, "generator-url", 0, NULL, "Set the URL of the source that generated the alert"),
-    F(STR, start, "start", 0, NULL, "Set when the alert should start. " TIME_TEXT),
-    F(STR, end, "end", 0, NULL, "Set when the alert should end. " TIME_TEXT),
-    F(STRS, annotations, "annotation", 0, NULL, "Set an annotation to be included with the alert"),
+    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
+      .placeholder = "NAME=VALUE"),
+    F(STR, start, "start", 0, NULL, "When the alert began, as " TIME_SYNTAX ". The default is now.",
+      .placeholder = "TIME"),
+    F(STR, end, "end", 0, NULL,
+      "When the alert resolves. By default the server's resolve_timeout applies.",
+      .placeholder = "TIME"),
+    F(STR, generator_url, "generator-url", 0, NULL,
+      "Link to the origin of the alert, which notifications show.", .placeholder = "URL"),
 };
+static const struct command_arg alert_add_args[] = {
+    ARG(matchers, "label", true, "Label of the alert, as name=value."),
+};
+static const struct flag alert_watch_flags[] = { RECEIVER, POLLING };
 static const struct flag alert_ack_flags[] = {
-    F(STR, fingerprint, "alert", 0, NULL, "Acknowledge this alert, by its fingerprint or the beginning of it", .placeholder = "FINGERPRINT"),
-    F(STR, author, "author", 'a', NULL, "Username for CreatedBy field"),
-    F(STR, comment, "comment", 'c', NULL, "A comment, if it is not \"acknowledged\""),
+    F(STR, fingerprint, "alert", 0, NULL,
+      "Select one alert by its fingerprint, or by a unique prefix of it.",
+      .placeholder = "FINGERPRINT"),
+    AUTHOR,
+    F(STR, comment, "comment", 'c', NULL,
+      "Note to store with the acknowledgement. The default is \"acknowledged\"."),
 };
-static const struct flag alert_watch_flags[] = {
-    F(STR, receiver, "receiver", 'r', NULL, "Watch alerts matching receiver (Supports regex syntax)"),
-    F(GO_DURATION, watch_interval_ns, "interval", 0, "2s", "How often to ask"),
-    F(I64, watch_polls, "count", 0, "0", "Ask so many times and end; 0: until interrupted"),
-};
-static const struct flag cluster_watch_flags[] = {
-    F(GO_DURATION, watch_interval_ns, "interval", 0, "2s", "How often to ask"),
-    F(I64, watch_polls, "count", 0, "0", "Ask so many times and end; 0: until interrupted"),
-};
+
 static const struct command alert_commands[] = {
-    VERB("query", ctl_alert_query, alert_query_flags, matcher_args,
-         "View and search through current alerts.\n\n" MATCHER_EXAMPLES("alert query", "an alert to be shown") "\n\n"
-         "Flags choose alerts by state. If none of them is given, only active alerts are returned.", .is_default = true),
-    VERB("add", ctl_alert_add, alert_add_flags, label_args,
-         "Add a new alert.\n\n"
-         "    alert add alertname=foo node=bar\n"
-         "    alert add foo node=bar --annotation=summary='what happened' --annotation=runbook='http://runbook.biz'\n\n"
-         "A first argument without a '=' is the name of the alert."),
-    VERB("watch", ctl_alert_watch, alert_watch_flags, matcher_args,
-         "Show alerts as they come, change state and go.\n\n"
-         "On a terminal the list is redrawn. Otherwise each change is one line: + for a new alert, ~ for a new state, "
-         "- for one that is gone; with -o json it is one object."),
-    { .name = "why", .args = matcher_args, .args_count = 1, .run = ctl_alert_why,
-      .help = "Say why an alert was notified, or was not.\n\n" MATCHER_EXAMPLES("alert why", "the alert in question") "\n\n"
-              "Labels that no alert has now are answered with the way that one would take." },
-    VERB("ack", ctl_alert_ack, alert_ack_flags, matcher_args,
-         "Acknowledge alerts: quiet until they are resolved.\n\n" MATCHER_EXAMPLES("alert ack", "an alert to be acknowledged") "\n\n"
-         "It is a silence that ends with what it mutes. An Alertmanager, which does not know that, lets it end after 15 minutes."),
+    {
+        .name = "query",
+        .run = ctl_alert_query,
+        FLAGS(alert_query_flags),
+        ARGS(matcher_args),
+        .is_default = true,
+        .help =
+            "List the alerts that are firing.\n\n"
+            "Without a state flag, the list omits silenced and inhibited alerts. " MATCHER_SYNTAX,
+        .examples = "% alert query DiskFull 'instance=~db.*'\n"
+                    "% alert query --silenced --inhibited -o extended",
+    },
+    {
+        .name = "add",
+        .run = ctl_alert_add,
+        FLAGS(alert_add_flags),
+        ARGS(alert_add_args),
+        .help = "Post an alert to the server.\n\n"
+                "The alert is routed and notified like any other, which makes this command useful "
+                "for testing a receiver. A plain word as the first argument is the alert's name.",
+        .examples = "% alert add DiskFull instance=db1 --annotation='summary=\"Only a test\"'",
+    },
+    {
+        .name = "watch",
+        .run = ctl_alert_watch,
+        FLAGS(alert_watch_flags),
+        ARGS(matcher_args),
+        .help = "Follow alerts as they fire, change and resolve.\n\n"
+                "On a terminal the list is redrawn. Otherwise each change is one line, which "
+                "starts with + for a new alert, ~ for a new state, or - for an alert that ended. "
+                "With -o json each line is an object.",
+        .examples = "% alert watch severity=critical --interval=5s",
+    },
+    {
+        .name = "why",
+        .run = ctl_alert_why,
+        ARGS(matcher_args),
+        .help = "Explain why an alert was or was not notified.\n\n"
+                "The output shows the alert's route and group, what mutes it, and the last result "
+                "of each integration. If no alert has the labels, it shows how such an alert would "
+                "be routed.\n\n" MATCHER_SYNTAX,
+        .examples = "% alert why DiskFull instance=db1",
+    },
+    {
+        .name = "ack",
+        .run = ctl_alert_ack,
+        FLAGS(alert_ack_flags),
+        ARGS(matcher_args),
+        .help =
+            "Mute alerts until they resolve.\n\n"
+            "An acknowledgement is a silence that ends when its alerts resolve. Alertmanager does "
+            "not have this feature and ends the silence after 15 minutes.\n\n" MATCHER_SYNTAX,
+        .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'",
+    },
 };
 
 /* ---- silence ---- */
 
+#define SILENCE_END                                                                                \
+    F(STR, end, "end", 0, NULL,                                                                    \
+      "When the silence ends, as " TIME_SYNTAX ". Takes precedence over --duration.",              \
+      .placeholder = "TIME")
+#define IDS_ONLY F(BOOL, quiet, "quiet", 'q', "false", "Print nothing but the ID of each silence.")
+
 static const struct flag silence_add_flags[] = {
-    F(STR, author, "author", 'a', NULL, "Username for CreatedBy field"),
-    F(BOOL, require_comment, "require-comment", 0, "true", "Require comment to be set", .hidden = true),
-    F(STR, duration, "duration", 'd', "1h", "Duration of silence"),
-    F(STR, start, "start", 0, NULL, "Set when the silence should start. " TIME_TEXT),
-    F(STR, end, "end", 0, NULL, "Set when the silence should end (overwrites duration). " TIME_TEXT),
-    F(STR, comment, "comment", 'c', NULL, "A comment to help describe the silence"),
-    F(STRS, annotations, "annotation", 0, NULL, "Set an annotation to be included with the silence"),
-    F(STR, fingerprint, "alert", 0, NULL, "Mute this alert, by its fingerprint or the beginning of it", .placeholder = "FINGERPRINT"),
-    F(BOOL, preview, "preview", 0, "false", "Show the alerts that the silence would mute now, and add nothing"),
+    F(STR, comment, "comment", 'c', NULL,
+      "Reason for the silence. It is required unless a defaults file sets require-comment to "
+      "false."),
+    F(BOOL, require_comment, "require-comment", 0, "true", "Reject a silence without a comment.",
+      .hidden = true),
+    AUTHOR,
+    F(STR, duration, "duration", 'd', "1h",
+      "How long the silence lasts from its start, such as 90m or 2d.", .placeholder = "DURATION"),
+    F(STR, start, "start", 0, NULL, "When the silence begins. The default is now.",
+      .placeholder = "TIME"),
+    SILENCE_END,
+    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the silence. Repeatable.",
+      .placeholder = "NAME=VALUE"),
+    F(STR, fingerprint, "alert", 0, NULL,
+      "Match all labels of the alert that has this fingerprint, or this unique prefix of one.",
+      .placeholder = "FINGERPRINT"),
+    F(BOOL, preview, "preview", 0, "false",
+      "List the alerts that the silence would mute, without creating it."),
 };
-static const struct flag silence_query_flags[] = {
-    F(BOOL, expired, "expired", 0, "false", "Show expired silences instead of active"),
-    F(BOOL, quiet, "quiet", 'q', "false", "Only show silence ids"),
-    F(STR, created_by, "created-by", 0, NULL, "Show silences that belong to this creator"),
-    F(STR, id, "id", 0, NULL, "Get silences by id"),
-    F(GO_DURATION, within_ns, "within", 0, NULL, "Show silences that will expire or have expired within a duration"),
-};
-static const struct flag silence_update_flags[] = {
-    F(BOOL, quiet, "quiet", 'q', "false", "Only show silence ids"),
-    F(STR, duration, "duration", 'd', NULL, "Duration of silence"),
-    F(STR, start, "start", 0, NULL, "Set when the silence should start. " TIME_TEXT),
-    F(STR, end, "end", 0, NULL, "Set when the silence should end (overwrites duration). " TIME_TEXT),
-    F(STR, comment, "comment", 'c', NULL, "A comment to help describe the silence"),
+static const struct command_arg silence_expire_args[] = {
+    ARG(ids, "id", true, "ID of a silence to end."),
 };
 static const struct flag silence_import_flags[] = {
-    F(BOOL, force, "force", 'f', "false", "Force adding new silences even if it already exists"),
-    F(I64, workers, "worker", 'w', "8", "Number of concurrent workers to use for import"),
+    F(BOOL, force, "force", 'f', "false",
+      "Ignore the IDs in the input and create every silence as a new one."),
+    F(I64, workers, "worker", 'w', "8", "Number of requests to keep in flight."),
 };
-static const struct command_arg import_args[] = { ARG(import_file, "input-file", false, "JSON file with silences") };
+static const struct command_arg silence_import_args[] = {
+    ARG(import_file, "file", false, "JSON array of silences. The default is standard input."),
+};
+static const struct flag silence_query_flags[] = {
+    F(BOOL, expired, "expired", 0, "false", "List only silences that have ended."),
+    F(GO_DURATION, within_ns, "within", 0, NULL,
+      "List only silences that end within this time from now or, with --expired, ended at most "
+      "this long ago."),
+    F(STR, created_by, "created-by", 0, NULL, "List only silences with this author.",
+      .placeholder = "NAME"),
+    F(STR, id, "id", 0, NULL, "List only the silence with this ID.", .placeholder = "ID"),
+    IDS_ONLY,
+};
+static const struct command_arg silence_query_args[] = {
+    ARG(matchers, "matcher", true, "Label matcher that selects silences."),
+};
+static const struct flag silence_update_flags[] = {
+    F(STR, comment, "comment", 'c', NULL, "New comment."),
+    F(STR, duration, "duration", 'd', NULL, "New length, measured from the start of the silence.",
+      .placeholder = "DURATION"),
+    F(STR, start, "start", 0, NULL, "New start time.", .placeholder = "TIME"),
+    SILENCE_END,
+    IDS_ONLY,
+};
+static const struct command_arg silence_update_args[] = {
+    ARG(ids, "id", true, "ID of a silence to change."),
+};
+
 static const struct command silence_commands[] = {
-    VERB("add", ctl_silence_add, silence_add_flags, matcher_args,
-         "Add a new alertmanager silence.\n\n" MATCHER_EXAMPLES("silence add -c why", "an alert to be muted")),
-    { .name = "expire", .help = "expire an alertmanager silence", .args = expire_args, .args_count = 1,
-      .run = ctl_silence_expire },
-    VERB("import", ctl_silence_import, silence_import_flags, import_args,
-         "Import alertmanager silences from JSON file or stdin\n\n"
-         "Reads what a query has written:\n\n"
-         "    silence query -o json foo > foo.json\n"
-         "    silence import foo.json\n\n"
-         "JSON data can also come from stdin if no param is specified."),
-    VERB("query", ctl_silence_query, silence_query_flags, matcher_args,
-         "Query Alertmanager silences.\n\n" MATCHER_EXAMPLES("silence query", "a silence to be shown") "\n\n"
-         "--within shows the silences that end soon; together with --expired, those that ended lately:\n\n"
-         "    silence query --within 8h\n"
-         "    silence query --within 2h --expired", .is_default = true),
-    VERB("update", ctl_silence_update, silence_update_flags, update_args, "Update silences"),
+    {
+        .name = "add",
+        .run = ctl_silence_add,
+        FLAGS(silence_add_flags),
+        ARGS(matcher_args),
+        .help = "Create a silence and print its ID.\n\n" MATCHER_SYNTAX,
+        .examples = "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
+                    "% silence add --preview DiskFull 'instance=~db.*'",
+    },
+    {
+        .name = "expire",
+        .run = ctl_silence_expire,
+        ARGS(silence_expire_args),
+        .help = "End silences immediately.",
+        .examples = "% silence expire 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38\n"
+                    "% silence query -q instance=db1 | xargs % silence expire",
+    },
+    {
+        .name = "import",
+        .run = ctl_silence_import,
+        FLAGS(silence_import_flags),
+        ARGS(silence_import_args),
+        .help = "Create silences from a JSON export.\n\n"
+                "The input has the format that \"silence query -o json\" prints. A silence whose "
+                "ID the server already has is updated.",
+        .examples = "% silence query -o json > silences.json\n"
+                    "% silence import silences.json --alertmanager.url=http://new:9093",
+    },
+    {
+        .name = "query",
+        .run = ctl_silence_query,
+        FLAGS(silence_query_flags),
+        ARGS(silence_query_args),
+        .is_default = true,
+        .help = "List active and pending silences.\n\n" MATCHER_SYNTAX,
+        .examples = "% silence query instance=db1\n"
+                    "% silence query --created-by=ann --within=30m",
+    },
+    {
+        .name = "update",
+        .run = ctl_silence_update,
+        FLAGS(silence_update_flags),
+        ARGS(silence_update_args),
+        .help = "Change the time span or comment of silences.",
+        .examples = "% silence update -d 6h 0b6f3c1e-52d7-4a90-8e14-7c2a9d5f6b38",
+    },
 };
 
-/* ---- check-config, cluster, config ---- */
+/* ---- cluster ---- */
 
-static const struct command_arg file_args[] = { ARG(files, "check-files", true, "Files to be validated", .existing = true) };
+static const struct flag cluster_watch_flags[] = { POLLING };
 
 static const struct command cluster_commands[] = {
-    { .name = "show", .help = "View cluster status and peers.", .is_default = true, .run = ctl_cluster_show },
-    { .name = "watch", .flags = cluster_watch_flags, .flags_count = ARRAY_LEN(cluster_watch_flags), .run = ctl_cluster_watch,
-      .help = "Show the members of the cluster as they come and go.\n\n"
-              "On a terminal the list is redrawn. Otherwise each change is one line: + for a new member, - for one that is gone, "
-              "~ for the status; with -o json it is one object." },
+    {
+        .name = "show",
+        .run = ctl_cluster_show,
+        .is_default = true,
+        .help = "Print the state of the cluster.\n\n"
+                "With -o extended the output also lists the members.",
+        .examples = "% cluster show -o extended",
+    },
+    {
+        .name = "watch",
+        .run = ctl_cluster_watch,
+        FLAGS(cluster_watch_flags),
+        .help = "Follow members as they join and leave.\n\n"
+                "On a terminal the list is redrawn. Otherwise each change is one line, which "
+                "starts with + for a new member, - for a member that left, or ~ for a new cluster "
+                "state. With -o json each line is an object.",
+        .examples = "% cluster watch --interval=1s",
+    },
 };
 
-#define ROUTES_SOURCE                                                                                                  \
-    "Routing is loaded from a local configuration file or a running Alertmanager configuration. Specifying "           \
-    "--config.file takes precedence over --alertmanager.url."
+/* ---- config, check-config ---- */
+
 static const struct flag routes_flags[] = {
-    F(EXISTING_FILE, config_file, "config.file", 0, NULL, "Config file to be tested."),
+    F(EXISTING_FILE, config_file, "config.file", 0, NULL,
+      "Read the routes from this file, not from the server."),
 };
 static const struct flag routes_test_flags[] = {
-    F(STR, verify_receivers, "verify.receivers", 0, NULL, "Checks if specified receivers matches resolved receivers. The command fails if the labelset does not route to the specified receivers."),
-    F(BOOL, tree, "tree", 0, "false", "Prints out matching routes tree."),
+    F(STR, verify_receivers, "verify.receivers", 0, NULL,
+      "Exit with 1 unless the result is exactly this list of receivers.",
+      .placeholder = "NAME,..."),
+    F(BOOL, tree, "tree", 0, "false", "Also draw the branches of the routing tree that match."),
 };
-static const struct command_arg test_args[] = { ARG(matchers, "labels", true, "List of labels to be tested against the configured routes.") };
+static const struct command_arg routes_test_args[] = {
+    ARG(matchers, "label", true, "Label of the imaginary alert, as name=value."),
+};
 static const struct command routes_commands[] = {
-    { .name = "show", .is_default = true, .run = ctl_routes_show,
-      .help = "Prints alert routing tree\n\nWill print whole routing tree in form of ASCII tree view.\n\n" ROUTES_SOURCE "\n\n"
-              "    config routes show --config.file=doc/examples/simple.yml" },
-    VERB("test", ctl_routes_test, routes_test_flags, test_args,
-         "Test alert routing\n\n"
-         "Will return receiver names which the alert with given labels resolves to. If the labelset resolves to multiple "
-         "receivers, they are printed out in order as defined in the routing tree.\n\n" ROUTES_SOURCE "\n\n"
-         "    config routes test --config.file=doc/examples/simple.yml --verify.receivers=team-DB-pager service=database"),
+    {
+        .name = "show",
+        .run = ctl_routes_show,
+        .is_default = true,
+        .help = "Draw the routing tree.\n\n"
+                "Each line shows the matchers and the receiver of one route.",
+        .examples = "% config routes show --config.file=tocsin.yml",
+    },
+    {
+        .name = "test",
+        .run = ctl_routes_test,
+        FLAGS(routes_test_flags),
+        ARGS(routes_test_args),
+        .help = "Print the receivers that a label set reaches.\n\n"
+                "No alert is sent. Several receivers are separated by commas and appear in the "
+                "order of their routes.",
+        .examples = "% config routes test team=storage severity=critical\n"
+                    "% config routes test --verify.receivers=on-call severity=critical",
+    },
 };
+
 static const struct command_arg diff_args[] = {
-    ARG(import_file, "new-file", false, "The configuration that would be loaded", .required = true),
+    ARG(import_file, "new-file", false, "Configuration file that you plan to load.",
+        .required = true),
 };
 static const struct command config_commands[] = {
-    { .name = "show", .is_default = true, .run = ctl_config_show,
-      .help = "View current config.\n\n"
-              "The amount of output is controlled by the output selection flag:\n\n"
-              "    - Simple: Print just the running config\n"
-              "    - Extended: Print the running config as well as uptime and all version info\n"
-              "    - Json: Print entire config object as json" },
-    { .name = "routes", .flags = routes_flags, .flags_count = ARRAY_LEN(routes_flags), .commands = routes_commands,
-      .commands_count = ARRAY_LEN(routes_commands),
-      .help = "Prints alert routing tree\n\nWill print whole routing tree in form of ASCII tree view.\n\n" ROUTES_SOURCE },
-    { .name = "diff", .args = diff_args, .args_count = 1, .run = ctl_config_diff,
-      .help = "Show what a new file would route differently\n\n"
-              "For the alerts that the server has now: the receivers, and where these stay the same the grouping and timing, under "
-              "the running configuration and under the file. Exit code 0: no difference, 1: some, 2: trouble." },
+    {
+        .name = "show",
+        .run = ctl_config_show,
+        .is_default = true,
+        .help = "Print the configuration that the server uses.\n\n"
+                "Secrets are hidden. With -o extended the output includes the server's version and "
+                "start time, and with -o json its whole status.",
+        .examples = "% config show",
+    },
+    {
+        .name = "routes",
+        FLAGS(routes_flags),
+        COMMANDS(routes_commands),
+        .help = "Draw or test the routing tree.\n\n"
+                "These commands use the routes of the server at --alertmanager.url, unless "
+                "--config.file is given.",
+        .examples = "% config routes --config.file=tocsin.yml",
+    },
+    {
+        .name = "diff",
+        .run = ctl_config_diff,
+        ARGS(diff_args),
+        .help = "Show how a new file would route current alerts.\n\n"
+                "The command routes the server's alerts with the running configuration and with "
+                "the file, and lists those whose receivers, grouping or timing differ. It exits "
+                "with 0 if nothing differs, 1 if something does, and 2 after an error.",
+        .examples = "% config diff tocsin.new.yml",
+    },
+};
+
+static const struct command_arg check_config_args[] = {
+    ARG(files, "file", true, "Configuration file. The default is standard input.",
+        .existing = true),
 };
 
 /* ---- template ---- */
 
 static const struct flag render_flags[] = {
-    F(STRS, template_globs, "template.glob", 0, NULL, "Glob of paths that will be expanded and used for rendering.", .required = true),
-    F(STR, template_text, "template.text", 0, NULL, "The template that will be rendered.", .required = true),
-    F(ENUM, template_type, "template.type", 0, "text", "The type of the template. Can be either text (default) or html.", .choices = "html,text", .placeholder = "TEMPLATE.TYPE"),
-    F(EXISTING_FILE, template_data, "template.data", 0, NULL, "Full path to a file which contains the data of the alert(-s) with which the --template.text will be rendered. Must be in JSON. File must be formatted according to the following layout: https://pkg.go.dev/github.com/prometheus/alertmanager/template#Data. If none has been specified then a predefined, simple alert will be used for rendering."),
+    F(STRS, template_globs, "template.glob", 0, NULL,
+      "Load the template files that match this pattern, in addition to the built-in templates. "
+      "Repeatable.",
+      .required = true, .placeholder = "PATTERN"),
+    F(STR, template_text, "template.text", 0, NULL,
+      "Template source to execute. It can call the loaded templates.", .required = true,
+      .placeholder = "TEXT"),
+    F(ENUM, template_type, "template.type", 0, "text",
+      "With html, values are escaped as they would be in an HTML email.", .choices = "html,text"),
+    F(EXISTING_FILE, template_data, "template.data", 0, NULL,
+      "JSON file with the notification to render, such as the body of a webhook request. A "
+      "built-in sample is the default."),
 };
 static const struct command template_commands[] = {
-    { .name = "render", .help = "Render a given definition in a template file to standard output.", .flags = render_flags,
-      .flags_count = ARRAY_LEN(render_flags), .run = ctl_template_render },
+    {
+        .name = "render",
+        .run = ctl_template_render,
+        FLAGS(render_flags),
+        .help = "Execute a template and print the result.",
+        .examples = "% template render --template.glob='*.tmpl' --template.text='{{ template "
+                    "\"team.title\" . }}'",
+    },
 };
 
 /* ---- listen ---- */
 
 static const struct flag listen_flags[] = {
-    F(I64, listen_count, "count", 0, "0", "End after so many notifications; 0: until interrupted"),
+    F(I64, listen_count, "count", 0, "0",
+      "Exit after this many notifications. With 0, run until interrupted."),
 };
-static const struct command_arg listen_args[] = { ARG(listen_address, "address", false, "Where to listen (127.0.0.1:5001)") };
+static const struct command_arg listen_args[] = {
+    ARG(listen_address, "address", false, "Address to listen on. The default is 127.0.0.1:5001."),
+};
 
 /* ---- bucket ---- */
 
-#define BUCKET_FLAGS                                                                                                   \
-    F(STR, bucket_config, "objstore.config", 0, NULL, "Object store configuration in YAML, in place of a file.", .placeholder = "<content>"), \
-    F(EXISTING_FILE, bucket_config_file, "objstore.config-file", 0, NULL, "Path to YAML file that contains object store configuration.", .placeholder = "<file-path>")
+#define BUCKET_FLAGS                                                                               \
+    F(EXISTING_FILE, bucket_config_file, "objstore.config-file", 0, NULL,                          \
+      "YAML file, in the format of Thanos, that describes the bucket and its credentials."),       \
+        F(STR, bucket_config, "objstore.config", 0, NULL,                                          \
+          "Inline form of --objstore.config-file.", .placeholder = "YAML")
+
 static const struct flag bucket_ls_flags[] = { BUCKET_FLAGS };
 static const struct flag bucket_mark_flags[] = {
     BUCKET_FLAGS,
-    F(ENUM, bucket_marker, "marker", 0, "no-compact", "What the blocks are marked for.", .choices = "deletion,no-compact,no-downsample"),
-    F(STR, bucket_details, "details", 0, NULL, "Why, for whoever finds the mark"),
-    F(BOOL, bucket_unmark, "remove", 0, "false", "Take the mark back"),
+    F(ENUM, bucket_marker, "marker", 0, "no-compact", "Kind of mark.",
+      .choices = "deletion,no-compact,no-downsample"),
+    F(STR, bucket_details, "details", 0, NULL, "Reason to store in the mark."),
+    F(BOOL, bucket_unmark, "remove", 0, "false", "Remove the mark instead of adding it."),
 };
-static const struct command_arg bucket_args[] = { ARG(ids, "blocks", true, "Names of blocks", .required = true) };
+static const struct command_arg bucket_mark_args[] = {
+    ARG(ids, "blocks", true, "ULIDs of the blocks.", .required = true),
+};
 static const struct command bucket_commands[] = {
-    { .name = "ls", .flags = bucket_ls_flags, .flags_count = ARRAY_LEN(bucket_ls_flags), .is_default = true, .run = ctl_bucket_ls,
-      .help = "List the blocks of a bucket." },
-    VERB("mark", ctl_bucket_mark, bucket_mark_flags, bucket_args,
-         "Mark blocks\n\n"
-         "What is marked for deletion is removed by the compactor after its delay. What is marked no-compact stays as it is, and no longer "
-         "keeps its group from being compacted."),
+    {
+        .name = "ls",
+        .run = ctl_bucket_ls,
+        FLAGS(bucket_ls_flags),
+        .is_default = true,
+        .help = "List the blocks in a bucket.",
+        .examples = "% bucket ls --objstore.config-file=bucket.yml",
+    },
+    {
+        .name = "mark",
+        .run = ctl_bucket_mark,
+        FLAGS(bucket_mark_flags),
+        ARGS(bucket_mark_args),
+        .help = "Mark blocks for the compactor to delete or skip.\n\n"
+                "The compactor removes a block with a deletion mark after its --delete-delay. It "
+                "leaves a block with a no-compact mark unchanged and compacts the rest of that "
+                "block's group.",
+        .examples = "% bucket mark --objstore.config-file=bucket.yml --marker=deletion "
+                    "01JB8Z6Q4M7T2W9XK3C5RNVHDE",
+    },
 };
 
-/* ---- all ---- */
+/* ---- top level ---- */
 
 static const struct command commands[] = {
-    GROUP("alert", alert_commands, "Add or query alerts."),
-    GROUP("silence", silence_commands, "Add, expire or view silences. For more information and additional flags see query help"),
-    { .name = "check-config", .args = file_args, .args_count = 1, .run = ctl_check_config,
-      .help = "Validate alertmanager config files\n\n"
-              "Will validate the syntax and schema for alertmanager config file and associated templates. Non existing templates "
-              "will not trigger errors." },
-    GROUP("cluster", cluster_commands, "View cluster status and peers."),
-    GROUP("config", config_commands, "View the running config."),
-    GROUP("template", template_commands, "Render template files."),
-    VERB("listen", ctl_listen, listen_flags, listen_args,
-         "Show the notifications that a webhook receiver is sent\n\n"
-         "Name its address as the url of a webhook_configs, and see what comes. With -o json a line is what was posted."),
-    GROUP("bucket", bucket_commands, "Blocks in object storage."),
+    {
+        .name = "alert",
+        COMMANDS(alert_commands),
+        .help = "List, post, explain and acknowledge alerts.",
+        .examples = "% alert severity=critical",
+    },
+    {
+        .name = "silence",
+        COMMANDS(silence_commands),
+        .help = "List, create, change and end silences.",
+        .examples = "% silence --within=1h",
+    },
+    {
+        .name = "check-config",
+        .run = ctl_check_config,
+        ARGS(check_config_args),
+        .help =
+            "Validate alerting configuration files.\n\n"
+            "The command loads each file and its notification templates as the server would, and "
+            "prints errors and warnings. A template pattern that matches no file is allowed.",
+        .examples = "% check-config tocsin.yml",
+    },
+    {
+        .name = "cluster",
+        COMMANDS(cluster_commands),
+        .help = "Inspect the cluster and its members.",
+        .examples = "% cluster -o extended",
+    },
+    {
+        .name = "config",
+        COMMANDS(config_commands),
+        .help = "Inspect the configuration and its routes.",
+        .examples = "% config routes",
+    },
+    {
+        .name = "template",
+        COMMANDS(template_commands),
+        .help = "Try out notification templates.",
+        .examples = "% template render --template.glob='*.tmpl' --template.text='{{ .Status }}'",
+    },
+    {
+        .name = "listen",
+        .run = ctl_listen,
+        FLAGS(listen_flags),
+        ARGS(listen_args),
+        .help = "Receive webhook notifications and print them.\n\n"
+                "Use the address as the url of a webhook_configs entry to try out routes and "
+                "grouping. With -o json each line is the body of one request.",
+        .examples = "% listen 127.0.0.1:5001",
+    },
+    {
+        .name = "bucket",
+        COMMANDS(bucket_commands),
+        .help = "List and mark blocks in object storage.",
+        .examples = "% bucket --objstore.config-file=bucket.yml",
+    },
 };
 
 const struct command amtool_program = {
-    .flags = global_flags,
-    .flags_count = ARRAY_LEN(global_flags),
-    .commands = commands,
-    .commands_count = ARRAY_LEN(commands),
+    FLAGS(global_flags),
+    COMMANDS(commands),
+    .examples = "% --alertmanager.url=http://localhost:9093 alert\n"
+                "% silence add instance=db1 -d 2h -c 'Kernel upgrade'\n"
+                "% help config routes test",
 };

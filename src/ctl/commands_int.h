@@ -1,4 +1,4 @@
-/* How rows of the command tables are written: the value of a flag or argument goes to a field of struct ctl_flags. */
+/* Macros for the command tables. A flag or argument stores its value in a field of struct ctl_flags. */
 #ifndef TOCSIN_CTL_COMMANDS_INT_H
 #define TOCSIN_CTL_COMMANDS_INT_H
 
@@ -10,11 +10,15 @@
 #define ARG(field, name_, repeated_, help_, ...)                                                   \
     { .name = (name_), .help = (help_), .repeated = (repeated_), .offset = offsetof(struct ctl, f.field), __VA_ARGS__ }
 
-/* A group of commands, or one with flags and arguments. */
-#define GROUP(name_, commands_, help_, ...) \
-    { .name = (name_), .help = (help_), .commands = (commands_), .commands_count = ARRAY_LEN(commands_), __VA_ARGS__ }
-#define VERB(name_, run_, flags_, args_, help_, ...)                                               \
-    { .name = (name_), .help = (help_), .run = (run_), .flags = (flags_), .flags_count = ARRAY_LEN(flags_), .args = (args_), \
-      .args_count = ARRAY_LEN(args_), __VA_ARGS__ }
+/* Each of these sets one array of a struct command together with its length. */
+#define FLAGS(table)    .flags = (table), .flags_count = ARRAY_LEN(table)
+#define ARGS(table)     .args = (table), .args_count = ARRAY_LEN(table)
+#define COMMANDS(table) .commands = (table), .commands_count = ARRAY_LEN(table)
+
+/* Flags that several tables contain. */
+#define HTTP_CONFIG                                                                                \
+    F(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL,                                \
+      "YAML file with the TLS, authentication and proxy settings for requests, in the format of "  \
+      "an http_config section.")
 
 #endif

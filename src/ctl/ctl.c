@@ -187,10 +187,9 @@ static void say_notice(struct str input, const struct matcher_notice *n)
     struct buf line = { 0 };
     buf_c(&line, "level=WARN msg=");
     go_quote(&line, n->disagreement
-                        ? STR("Matchers input has disagreement")
-                        : STR("Alertmanager is moving to a new parser for labels and matchers, and this input is incompatible. The classic "
-                              "parser was used instead. To make it compatible, double-quote regular expressions and values, and escape "
-                              "backslashes."));
+                        ? STR("The classic and the UTF-8 matcher syntax read this input differently; using the classic meaning")
+                        : STR("Only the classic matcher syntax accepts this input, so it would be rejected with "
+                              "--enable-feature=utf8-strict-mode. Put each value in double quotes and write each backslash twice."));
     buf_c(&line, " input=");
     go_quote(&line, input);
     if (n->suggestion.n) {
@@ -320,27 +319,21 @@ static void version_block(struct ctl *c)
                "none", "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
 }
 
-static const char promtool_essay[] = "Tooling for the Prometheus monitoring system.";
-static const char amtool_essay[] =
-    "View and modify the current Alertmanager state.\n\n"
-    "Config File: The alertmanager tool will read a config file in YAML format from one of two default config locations: "
-    "$HOME/.config/amtool/config.yml or /etc/amtool/config.yml, then from those of Debian's amtool: "
-    "$HOME/.config/prometheus/amtool.yml or /etc/prometheus/amtool.yml. The first that names a flag counts.\n\n"
-    "All flags can be given in the config file, but the following are the suited for static configuration:\n\n"
-    "\talertmanager.url\n"
-    "\t\tSet a default alertmanager url for each request\n\n"
-    "\tauthor\n"
-    "\t\tSet a default author value for new silences. If this argument is not\n"
-    "\t\tspecified then the username will be used\n\n"
-    "\trequire-comment\n"
-    "\t\tBool, whether to require a comment on silence creation. Defaults to true\n\n"
-    "\toutput\n"
-    "\t\tSet a default output type. Options are (simple, extended, json)\n\n"
-    "\tdate.format\n"
-    "\t\tSets the output format for dates. Defaults to \"2006-01-02 15:04:05 MST\"\n\n"
-    "\thttp.config.file\n"
-    "\t\tHTTP client configuration file for amtool to connect to Alertmanager.\n"
-    "\t\tThe format is https://prometheus.io/docs/alerting/latest/configuration/#http_config.\n";
+static const char promtool_description[] =
+    "Check, test and query Prometheus configurations, rules and data.\n\n"
+    "This is tocsinctl running under the name promtool. It offers only promtool's commands, and it works with both "
+    "tocsin and Prometheus.";
+static const char tocsinctl_description[] =
+    "Command-line client for tocsin.\n\n"
+    "tocsinctl manages the alerts and silences of a running cluster, explains how alerts are routed, validates and tests "
+    "configurations and rules, runs PromQL queries, and inspects TSDB directories and buckets. It also works with "
+    "Alertmanager and Prometheus. Through a link named amtool or promtool it replaces that program in scripts.\n\n"
+    "A YAML file can supply defaults for flags, one line per flag, such as \"alertmanager.url: http://localhost:9093\" or "
+    "\"require-comment: false\". The command line takes precedence, then these files in order:\n\n"
+    "  ~/.config/amtool/config.yml\n"
+    "  /etc/amtool/config.yml\n"
+    "  ~/.config/prometheus/amtool.yml\n"
+    "  /etc/prometheus/amtool.yml";
 
 /* The questions of shells, which come before any other argument: true if it was one. */
 static bool answer_shell(struct ctl *c, int argc, char **argv)
@@ -375,10 +368,10 @@ static int run_verb(struct ctl *c, struct defaults *d, int argc, char **argv)
         return 0;
     }
     const struct command *leaf = command_line_leaf(&line);
-    const char *essay = c->program == &promtool_program ? promtool_essay : amtool_essay;
+    const char *description = c->program == &promtool_program ? promtool_description : tocsinctl_description;
     if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run)
         return read_features(c) ? leaf->run(c) : 1;
-    command_line_help(&line, c->name, essay, &c->out);
+    command_line_help(&line, c->name, description, &c->out);
     return 0;
 }
 

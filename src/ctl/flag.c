@@ -115,6 +115,8 @@ static bool set_value(struct command_line *cl, const struct flag *f, struct str 
         return duration_parse(value, field, err);
     case FLAG_BYTES:
         return size_parse(value, field, err);
+    case FLAG_HEADING:
+        break;
     }
     return false;
 }
@@ -124,7 +126,7 @@ const struct flag *command_flag(const struct command *const *path, size_t depth,
     while (depth-- > 0) {
         for (size_t i = 0; i < path[depth]->flags_count; i++) {
             const struct flag *f = &path[depth]->flags[i];
-            if (letter ? f->letter == letter : str_eq(str_c(f->name), name))
+            if (f->kind != FLAG_HEADING && (letter ? f->letter == letter : str_eq(str_c(f->name), name)))
                 return f;
         }
     }
@@ -362,7 +364,7 @@ static bool fill_defaults(struct parse *p, bool lenient)
         const struct command *c = cl->path[d];
         for (size_t i = 0; i < c->flags_count; i++) {
             const struct flag *f = &c->flags[i];
-            if (command_line_given(cl, str_c(f->name)))
+            if (f->kind == FLAG_HEADING || command_line_given(cl, str_c(f->name)))
                 continue;
             struct str value;
             if (cl->source && (d == 0 || d == cl->depth - 1) && cl->source(cl->source_arg, str_c(f->name), &value)) {

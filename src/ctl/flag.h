@@ -27,6 +27,7 @@ enum flag_kind {
     FLAG_BYTES,         /* int64_t; "512MB", "1GiB" */
     FLAG_ENUM,          /* struct str, one of `choices` */
     FLAG_EXISTING_FILE, /* struct str */
+    FLAG_HEADING,       /* not a flag: see FLAGS_HEADING() */
 };
 
 struct flag {
@@ -45,6 +46,10 @@ struct flag {
     bool inactive;           /* accepted and checked, has no effect here: one warning when given */
 };
 
+/* A table entry that starts a topic in the help. The topic extends to the next heading. Inactive flags
+ * are always listed last, under a common heading, wherever they are in the table. */
+#define FLAGS_HEADING(title) { .name = "", .kind = FLAG_HEADING, .help = (title) }
+
 struct command_arg {
     const char *name, *help;
     bool repeated; /* struct str_list at offset; else struct str */
@@ -55,7 +60,9 @@ struct command_arg {
 
 struct ctl;
 struct command {
-    const char *name, *help;
+    const char *name;
+    const char *help;     /* a one-line summary, optionally followed by a blank line and details */
+    const char *examples; /* shell command lines, one per line; % stands for the program's name */
     const struct flag *flags;
     size_t flags_count;
     const struct command_arg *args;
@@ -98,12 +105,15 @@ const struct command *command_child(const struct command *c, struct str name);
 const struct command *command_default(const struct command *c);
 const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name, char letter); /* innermost; by letter, if not 0 */
 
-/* help.c. `name` is the program's, `essay` what it is: a sentence, then paragraphs; indented lines are kept as they are. All
- * are laid out as kingpin does it. */
-/* Of the command that was named; of all commands, if the line has --help-long; with --help-man those as a page for man(1). */
-void command_line_help(const struct command_line *cl, const char *name, const char *essay, struct buf *out);
-/* What could stand in the place of the last of these words, one a line. */
+/* Appends the help that the parsed command line requests: the page of the named command, all commands
+ * for --help-long, or a man page for --help-man. name is the program's name. description has the form
+ * of a command's help; its paragraphs are wrapped and its indented lines are kept as they are. */
+void command_line_help(const struct command_line *cl, const char *name, const char *description, struct buf *out);
+/* Returns the first line of a help text, as a slice of it. */
+struct str help_summary(const char *help);
+/* Appends the candidates for the last word of argv, one per line. argv excludes the program's name. */
 void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out);
+/* Appends the bash or zsh script that installs completion for the program with this name. */
 void command_line_completion_script(const char *name, bool zsh, struct buf *out);
 extern const struct command command_line_help_command; /* `help`, for programs that have commands */
 

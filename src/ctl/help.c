@@ -1,520 +1,400 @@
-/* Help, man pages and shell completion out of the tables of flags and commands: kingpin's compact layout, which users of the
- * peers know.
+/* Help pages, man pages and shell completion, all derived from the tables of flags and commands.
  *
- * A help text is a small document: a line `text` is wrapped, an indented line stays as it is, blank lines part paragraphs.
- * Lines are broken where Go's doc/comment package breaks them (the sum of squares of what is left free is least, and a
- * break after punctuation costs nothing), so that the pages look alike.
+ * A help text is a small document. Its first line is a summary, which lists of commands show. Each
+ * further line is a paragraph that is wrapped to the page width, unless it is indented, in which
+ * case it is printed as it is.
  *
- * Bounds: a paragraph has at most WORDS_MAX words; what is longer is broken greedily at that point. */
+ * The terminal page and the man page have the same structure. The functions under "page elements"
+ * render one element in either format, and the functions after them decide what a page contains. */
 #include "ctl/flag.h"
 
+#include "base/compiler.h"
 #include "base/utf8.h"
 
-#define HELP_WIDTH    80
-#define COLUMN_MAX    30 /* a first column as wide as this has the second one below it */
-#define WORDS_MAX     400
-#define BREAK_PENALTY 64 /* of a line that does not end in punctuation */
+#define PAGE_WIDTH  80
+#define TERM_INDENT 2
+#define TEXT_COLUMN 28 /* where the description of a flag, argument or command starts */
+
+#define INACTIVE_HEADING "Accepted for compatibility, without effect"
+
+struct page {
+    struct buf *out;
+    const char *program; /* the name that usage lines and examples show */
+    bool man;            /* man(7) source instead of plain text */
+};
+
+static const struct flag built_in_flags[] = {
+    { .name = "help", .letter = 'h', .help = "Print the help for the program or a command." },
+    { .name = "help-long", .help = "Print the help for the program and all its commands." },
+    { .name = "help-man", .help = "Print the complete help as a man page." },
+    { .name = "version", .help = "Print the version and build details." },
+};
+
+static const struct command_arg help_args[] = {
+    { .name = "command", .help = "Command to describe.", .repeated = true },
+};
+const struct command command_line_help_command = {
+    .name = "help",
+    .help = "Describe a command.",
+    .examples = "% help\n% help help",
+    .args = help_args,
+    .args_count = ARRAY_LEN(help_args),
+};
 
 /* ---- text ---- */
 
-struct score {
-    int64_t over, under; /* lines that are too long count first */
-};
-
-static bool score_less(struct score a, struct score b)
+struct str help_summary(const char *help)
 {
-    return a.over != b.over ? a.over < b.over : a.under < b.under;
+    struct str rest = str_c(help), line = STR_EMPTY;
+    str_split(&rest, '\n', &line);
+    return line;
 }
 
-/* The line of words [i, j), of which `total` has the running widths with one blank each. */
-static struct score line_score(const struct str *words, const size_t *total, size_t i, size_t j, size_t n, size_t max)
+/* Appends text with each % replaced by the program's name. */
+static void write_with_name(struct buf *out, const char *text, const char *name)
 {
-    int64_t width = (int64_t)(total[j] - 1 - total[i]), room = (int64_t)max;
-    if (j == n && width <= room)
-        return (struct score){ 0, 0 };
-    char last = words[j - 1].p[words[j - 1].n - 1];
-    int64_t penalty = last == '.' || last == ',' || last == ':' || last == ';' ? 0 : BREAK_PENALTY;
-    int64_t square = (room - width) * (room - width);
-    return width > room ? (struct score){ square, penalty } : (struct score){ 0, square + penalty };
-}
-
-static void wrap_words(struct buf *out, const struct str *words, size_t n, size_t indent, size_t max)
-{
-    size_t total[WORDS_MAX + 1] = { 0 }, from[WORDS_MAX + 1] = { 0 }, ends[WORDS_MAX + 1];
-    struct score best[WORDS_MAX + 1] = { { 0, 0 } };
-    ASSERT(n > 0);
-    ASSERT(n <= WORDS_MAX);
-    for (size_t j = 1; j <= n; j++) {
-        total[j] = total[j - 1] + utf8_count(words[j - 1]) + 1;
-        best[j] = (struct score){ INT64_MAX, INT64_MAX };
-    }
-    for (size_t j = 1; j <= n; j++)
-        for (size_t i = j; i-- > 0 && (i + 1 == j || total[j] - 1 - total[i] <= max);) {
-            struct score s = line_score(words, total, i, j, n, max);
-            s.over += best[i].over;
-            s.under += best[i].under;
-            if (score_less(s, best[j])) {
-                best[j] = s;
-                from[j] = i;
-            }
-        }
-    size_t lines = 0;
-    for (size_t j = n; j > 0; j = from[j])
-        ends[lines++] = j;
-    for (size_t i = 0; lines-- > 0;) {
-        buf_fill(out, ' ', indent);
-        for (size_t first = i; i < ends[lines]; i++) {
-            if (i > first)
-                buf_byte(out, ' ');
-            buf_str(out, words[i]);
-        }
-        buf_byte(out, '\n');
-    }
-}
-
-static bool is_blank(struct str line)
-{
-    return str_trim(line).n == 0;
-}
-
-static bool is_code(struct str line)
-{
-    return line.n && (line.p[0] == ' ' || line.p[0] == '\t');
-}
-
-/* A block of indented lines: two blanks instead of what they share. */
-static void write_code(struct buf *out, struct str block, size_t indent)
-{
-    size_t shared = SIZE_MAX;
-    struct str rest = block, line;
-    while (str_split(&rest, '\n', &line)) {
-        size_t lead = 0;
-        while (lead < line.n && (line.p[lead] == ' ' || line.p[lead] == '\t'))
-            lead++;
-        if (!is_blank(line) && lead < shared)
-            shared = lead;
-    }
-    rest = block;
-    while (str_split(&rest, '\n', &line)) {
-        if (!is_blank(line)) {
-            buf_fill(out, ' ', indent + 2);
-            buf_str(out, str_from(line, shared));
-        }
-        buf_byte(out, '\n');
-    }
-}
-
-static void write_prose(struct buf *out, struct str block, size_t indent, size_t width)
-{
-    struct str words[WORDS_MAX];
-    size_t n = 0;
-    for (size_t at = 0; at < block.n;) {
-        size_t start = at;
-        while (at < block.n && !ascii_is_space(block.p[at]))
-            at++;
-        if (at > start)
-            words[n++] = str_sub(block, start, at - start);
-        at++;
-        if (n == WORDS_MAX) {
-            wrap_words(out, words, n, indent, width);
-            n = 0;
-        }
-    }
-    if (n)
-        wrap_words(out, words, n, indent, width);
-}
-
-static size_t line_end(struct str text, size_t at)
-{
-    size_t n = str_find_byte(str_from(text, at), '\n');
-    return n == STR_NPOS ? text.n : at + n;
-}
-
-/* The document, each line indented, wrapped to `width` columns after the indent. */
-static void write_text(struct buf *out, struct str text, size_t indent, size_t width)
-{
-    bool first = true;
-    for (size_t at = 0; at < text.n;) {
-        size_t end = line_end(text, at);
-        struct str line = str_sub(text, at, end - at);
-        if (is_blank(line)) {
-            at = end + 1;
-            continue;
-        }
-        bool code = is_code(line);
-        size_t start = at, block_end = end;
-        for (size_t next = end + 1; next < text.n;) {
-            size_t next_end = line_end(text, next);
-            struct str more = str_sub(text, next, next_end - next);
-            if (!is_blank(more) && is_code(more) != code)
-                break;
-            if (is_blank(more) && !code)
-                break;
-            if (!is_blank(more))
-                block_end = next_end;
-            next = next_end + 1;
-        }
-        if (!first)
-            buf_byte(out, '\n');
-        first = false;
-        struct str block = str_sub(text, start, block_end - start);
-        if (code)
-            write_code(out, block, indent);
+    for (; *text; text++) {
+        if (*text == '%')
+            buf_c(out, name);
         else
-            write_prose(out, block, indent, width);
-        at = block_end + 1;
+            buf_byte(out, *text);
     }
 }
 
-/* ---- two columns ---- */
-
-struct rows {
-    struct buf cells; /* left NUL right NUL … */
-    size_t widest;
-};
-
-static void row_add(struct rows *r, struct str left, struct str right)
+/* Appends a paragraph, filling each line with as many words as fit. The current line already has
+ * `column` characters, at most `indent`. */
+static void write_wrapped(struct buf *out, struct str paragraph, size_t column, size_t indent)
 {
-    buf_str(&r->cells, left);
-    buf_byte(&r->cells, 0);
-    buf_str(&r->cells, right);
-    buf_byte(&r->cells, 0);
-    if (left.n < COLUMN_MAX && left.n > r->widest)
-        r->widest = left.n;
-}
-
-static void rows_write(struct rows *r, struct buf *out, size_t indent)
-{
-    struct str rest = buf_view(&r->cells), left, right;
-    size_t column = indent + r->widest + 2;
-    struct buf text = { 0 };
-    while (rest.n && str_split(&rest, 0, &left) && str_split(&rest, 0, &right)) {
-        buf_reset(&text);
-        write_text(&text, right, column, HELP_WIDTH - column);
-        buf_fill(out, ' ', indent);
-        buf_str(out, left);
-        buf_fill(out, ' ', left.n < r->widest ? r->widest - left.n + 2 : 2);
-        struct str body = buf_view(&text);
-        if (left.n >= COLUMN_MAX)
+    bool line_has_words = false;
+    for (struct str word; paragraph.n && str_split(&paragraph, ' ', &word);) {
+        size_t width = utf8_count(word);
+        if (line_has_words && column + 1 + width > PAGE_WIDTH) {
             buf_byte(out, '\n');
-        else if (body.n)
-            body = str_from(body, column);
-        buf_str(out, body.n ? body : STR("\n"));
+            column = 0;
+            line_has_words = false;
+        }
+
+        size_t gap = line_has_words ? 1 : indent - column;
+        buf_fill(out, ' ', gap);
+        buf_str(out, word);
+        column += gap + width;
+        line_has_words = true;
     }
-    buf_deinit(&text);
-    buf_deinit(&r->cells);
-    *r = (struct rows){ .widest = 0 };
+    buf_byte(out, '\n');
 }
 
-/* ---- flags and arguments in words ---- */
-
-static void write_placeholder(struct buf *b, const struct flag *f)
+/* Appends one line of roff input that prints as `text`, between two pieces of markup. */
+static void write_roff(struct buf *out, const char *before, struct str text, const char *after)
 {
-    if (f->placeholder) {
-        buf_c(b, f->placeholder);
-    } else if (f->fallback) {
-        bool quoted = f->kind == FLAG_STR || f->kind == FLAG_EXISTING_FILE;
-        buf_printf(b, quoted ? "\"%s\"" : "%s", f->fallback);
-    } else {
-        for (const char *c = f->name; *c; c++)
-            buf_byte(b, ascii_upper(*c));
+    buf_c(out, before);
+    if (str_starts(text, STR(".")))
+        buf_c(out, "\\&");
+
+    for (size_t i = 0; i < text.n; i++) {
+        const char *escape = text.p[i] == '\\'   ? "\\e"
+                             : text.p[i] == '-'  ? "\\-"
+                             : text.p[i] == '"'  ? "\\(dq"
+                             : text.p[i] == '\'' ? "\\(aq"
+                                                 : NULL;
+        if (escape)
+            buf_c(out, escape);
+        else
+            buf_byte(out, text.p[i]);
+    }
+    buf_printf(out, "%s\n", after);
+}
+
+/* ---- page elements ---- */
+
+static void page_heading(const struct page *p, const char *title)
+{
+    if (p->man)
+        write_roff(p->out, ".PP\n\\fI", str_c(title), "\\fR");
+    else
+        buf_printf(p->out, "\n%s:\n", title);
+}
+
+/* Writes a line that must not be wrapped. */
+static void page_literal(const struct page *p, struct str line)
+{
+    if (p->man)
+        write_roff(p->out, ".nf\n", line, "\n.fi");
+    else
+        buf_printf(p->out, "%.*s\n", STR_ARG(line));
+}
+
+static void page_document(const struct page *p, const char *text)
+{
+    for (struct str rest = str_c(text), line; rest.n && str_split(&rest, '\n', &line);) {
+        if (line.n == 0)
+            buf_c(p->out, p->man ? ".PP\n" : "\n");
+        else if (line.p[0] == ' ')
+            page_literal(p, line);
+        else if (p->man)
+            write_roff(p->out, "", line, "");
+        else
+            write_wrapped(p->out, line, 0, 0);
     }
 }
 
-static void flag_shape(struct buf *b, const struct flag *f, bool letters)
+/* Writes a term and its description. A term that is too wide gets a line of its own. */
+static void page_item(const struct page *p, struct str term, struct str description)
 {
-    if (f->letter)
-        buf_printf(b, "-%c, ", f->letter);
-    else if (letters)
-        buf_c(b, "    ");
-    buf_printf(b, f->kind == FLAG_BOOL ? "--[no-]%s" : "--%s", f->name);
+    if (p->man) {
+        write_roff(p->out, ".TP\n\\fB", str_trim(term), "\\fR");
+        write_roff(p->out, "", description, "");
+        return;
+    }
+
+    size_t column = TERM_INDENT + utf8_count(term);
+    buf_fill(p->out, ' ', TERM_INDENT);
+    buf_str(p->out, term);
+    if (column + 2 > TEXT_COLUMN) {
+        buf_byte(p->out, '\n');
+        column = 0;
+    }
+    write_wrapped(p->out, description, column, TEXT_COLUMN);
+}
+
+/* ---- flags and arguments ---- */
+
+static bool has_default(const struct flag *f)
+{
+    return f->fallback && *f->fallback && strcmp(f->fallback, "false") != 0;
+}
+
+/* Appends "=VALUE", where VALUE is the flag's placeholder, its choices or its type. */
+static void write_value_syntax(struct buf *out, const struct flag *f)
+{
+    static const char *const types[] = {
+        [FLAG_STR] = "STRING", [FLAG_STRS] = "STRING",          [FLAG_I64] = "N",
+        [FLAG_F64] = "NUMBER", [FLAG_GO_DURATION] = "DURATION", [FLAG_PROM_DURATION] = "DURATION",
+        [FLAG_BYTES] = "SIZE", [FLAG_EXISTING_FILE] = "FILE",
+    };
     if (f->kind == FLAG_BOOL)
         return;
-    buf_byte(b, '=');
-    write_placeholder(b, f);
-    if (f->kind == FLAG_STRS)
-        buf_c(b, " ...");
+
+    buf_byte(out, '=');
+    if (f->placeholder)
+        buf_c(out, f->placeholder);
+    else if (f->kind != FLAG_ENUM)
+        buf_c(out, types[f->kind]);
+    else
+        for (const char *c = f->choices + (f->choices[0] == ','); *c; c++)
+            buf_byte(out, *c == ',' ? '|' : *c);
 }
 
-static void arg_shape(struct buf *b, const struct command_arg *a)
+static void page_flag(const struct page *p, const struct flag *f)
 {
-    buf_printf(b, a->required ? "<%s>%s" : "[<%s>%s]", a->name, a->repeated ? "..." : "");
+    struct buf term = { 0 }, text = { 0 };
+    if (f->letter)
+        buf_printf(&term, "-%c, ", f->letter);
+    buf_printf(&term, "--%s%s", f->kind == FLAG_BOOL && has_default(f) ? "[no-]" : "", f->name);
+    write_value_syntax(&term, f);
+
+    buf_c(&text, f->help);
+    if (f->required)
+        buf_c(&text, " (required)");
+    else if (has_default(f) && !f->inactive)
+        buf_printf(&text, " (default: %s)", f->fallback);
+
+    page_item(p, buf_view(&term), buf_view(&text));
+    buf_deinit(&term);
+    buf_deinit(&text);
 }
 
-/* " --needed=X [<flags>] [<args>...]": what follows a command's name. The program's own --help is a flag too. */
-static void summary(struct buf *out, const struct command *c, bool program)
+/* Writes the visible flags of a command by topic. Flags before the first heading entry appear under
+ * `heading`. A heading without visible flags is omitted. */
+static void page_flags(const struct page *p, const struct command *c, const char *heading)
 {
-    size_t needed = 0;
-    for (size_t i = 0; i < c->flags_count; i++) {
-        const struct flag *f = &c->flags[i];
-        if (!f->required)
-            continue;
-        needed++;
-        buf_printf(out, f->kind == FLAG_BOOL ? " --[no-]%s" : " --%s=", f->name);
-        if (f->kind != FLAG_BOOL)
-            write_placeholder(out, f);
+    for (int pass = 0; pass < 2; pass++) {
+        const bool inactive = pass == 1;
+        const char *pending = inactive ? INACTIVE_HEADING : heading;
+        for (size_t i = 0; i < c->flags_count; i++) {
+            const struct flag *f = &c->flags[i];
+            if (f->kind == FLAG_HEADING && !inactive)
+                pending = f->help;
+            if (f->kind == FLAG_HEADING || f->hidden || f->inactive != inactive)
+                continue;
+
+            if (pending)
+                page_heading(p, pending);
+            pending = NULL;
+            page_flag(p, f);
+        }
     }
-    if (program || c->flags_count > needed)
-        buf_c(out, " [<flags>]");
+}
+
+/* Writes the flags that are valid with every command. */
+static void page_program_flags(const struct page *p, const struct command *program)
+{
+    static const struct command built_in = { .flags = built_in_flags,
+                                             .flags_count = ARRAY_LEN(built_in_flags) };
+    page_flags(p, program, "Global flags");
+    page_flags(p, &built_in, "Help and version");
+}
+
+static void write_arg_syntax(struct buf *out, const struct command_arg *a)
+{
+    buf_printf(out, a->required ? "<%s>%s" : "[<%s>%s]", a->name, a->repeated ? "..." : "");
+}
+
+static void page_args(const struct page *p, const struct command *c)
+{
+    if (c->args_count)
+        page_heading(p, "Arguments");
+    for (size_t i = 0; i < c->args_count; i++) {
+        struct buf term = { 0 };
+        write_arg_syntax(&term, &c->args[i]);
+        page_item(p, buf_view(&term), str_c(c->args[i].help));
+        buf_deinit(&term);
+    }
+}
+
+/* ---- commands ---- */
+
+/* Appends the synopsis of the last command of path: its full name, required flags and arguments. */
+static void write_synopsis(struct buf *out, const char *program, const struct command *const *path,
+                           size_t depth)
+{
+    const struct command *c = path[depth - 1];
+    buf_c(out, program);
+    for (size_t d = 1; d < depth; d++)
+        buf_printf(out, " %s", path[d]->name);
+
+    for (size_t i = 0; i < c->flags_count; i++) {
+        if (c->flags[i].required) {
+            buf_printf(out, " --%s", c->flags[i].name);
+            write_value_syntax(out, &c->flags[i]);
+        }
+    }
+    buf_c(out, " [<flags>]");
+
     for (size_t i = 0; i < c->args_count; i++) {
         buf_byte(out, ' ');
-        arg_shape(out, &c->args[i]);
+        write_arg_syntax(out, &c->args[i]);
     }
+    if (c->commands_count)
+        buf_c(out, command_default(c) ? " [<command>]" : " <command>");
 }
 
-static void add_flag(struct rows *r, const struct flag *f, bool letters)
+static void page_examples(const struct page *p, const struct command *c)
 {
-    struct buf left = { 0 };
-    flag_shape(&left, f, letters);
-    row_add(r, buf_view(&left), str_c(f->help));
-    buf_deinit(&left);
-}
+    if (!c->examples)
+        return;
 
-static void add_flags(struct rows *r, const struct command *c, bool letters)
-{
-    for (size_t i = 0; i < c->flags_count; i++)
-        if (!c->flags[i].hidden)
-            add_flag(r, &c->flags[i], letters);
-}
-
-static const struct flag help_flag = {
-    .name = "help", .letter = 'h', .help = "Show context-sensitive help (also try --help-long and --help-man).",
-};
-static const struct flag version_flag = { .name = "version", .help = "Show application version." };
-static const struct command_arg help_args[] = {
-    { .name = "command", .help = "Show help on command.", .repeated = true },
-};
-const struct command command_line_help_command = {
-    .name = "help", .help = "Show help.", .args = help_args, .args_count = 1,
-};
-
-static void write_flags(const struct command_line *cl, size_t depth, struct buf *out)
-{
-    struct rows rows = { .widest = 0 };
-    add_flag(&rows, &help_flag, true);
-    for (size_t d = 0; d < depth; d++) {
-        add_flags(&rows, cl->path[d], true);
-        if (d == 0)
-            add_flag(&rows, &version_flag, true);
+    struct buf text = { 0 }, line = { 0 };
+    write_with_name(&text, c->examples, p->program);
+    page_heading(p, "Examples");
+    for (struct str rest = buf_view(&text), example; str_split(&rest, '\n', &example);) {
+        buf_reset(&line);
+        buf_printf(&line, "  %.*s", STR_ARG(example));
+        page_literal(p, buf_view(&line));
     }
-    buf_c(out, "\nFlags:\n");
-    rows_write(&rows, out, 2);
+    buf_deinit(&text);
+    buf_deinit(&line);
 }
 
-static void write_args(const struct command *c, struct buf *out)
+static void page_subcommands(const struct page *p, const struct command *c)
 {
-    struct rows rows = { .widest = 0 };
-    for (size_t i = 0; i < c->args_count; i++) {
-        struct buf left = { 0 };
-        buf_printf(&left, c->args[i].required ? "<%s>" : "[<%s>]", c->args[i].name);
-        row_add(&rows, buf_view(&left), str_c(c->args[i].help));
-        buf_deinit(&left);
-    }
-    buf_c(out, "\nArgs:\n");
-    rows_write(&rows, out, 2);
-}
-
-static void list_commands(const struct command *c, struct buf *out, size_t depth)
-{
+    if (c->commands_count)
+        page_heading(p, "Commands");
     for (size_t i = 0; i < c->commands_count; i++) {
         const struct command *sub = &c->commands[i];
-        buf_fill(out, ' ', 2 * depth);
-        buf_printf(out, "%s%s", sub->name, sub->is_default ? "*" : "");
-        summary(out, sub, false);
-        buf_byte(out, '\n');
-        list_commands(sub, out, depth + 1);
+        struct buf term = { 0 };
+        buf_printf(&term, "%s%s", sub->name, sub->is_default ? " (default)" : "");
+        page_item(p, buf_view(&term), help_summary(sub->help));
+        buf_deinit(&term);
     }
 }
 
-static void help_named(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
+/* Writes everything about the last command of path except the flags that it inherits. */
+static void page_command(const struct page *p, const struct command *const *path, size_t depth,
+                         const char *description)
+{
+    const struct command *c = path[depth - 1];
+    struct buf synopsis = { 0 };
+    write_synopsis(&synopsis, p->program, path, depth);
+    if (!p->man) {
+        buf_printf(p->out, "usage: %.*s\n\n", STR_ARG(buf_view(&synopsis)));
+    } else if (depth == 1) {
+        write_roff(p->out, ".SH SYNOPSIS\n", buf_view(&synopsis), "\n.SH DESCRIPTION");
+    } else {
+        write_roff(p->out, ".SS \"", buf_view(&synopsis), "\"");
+    }
+    buf_deinit(&synopsis);
+
+    page_document(p, description);
+    page_examples(p, c);
+    page_subcommands(p, c);
+    page_args(p, c);
+    if (depth > 1)
+        page_flags(p, c, "Flags");
+}
+
+/* Writes all commands below the last one of path, depth first. path has COMMAND_DEPTH_MAX slots. */
+static void page_descendants(const struct page *p, const struct command **path, size_t depth)
+{
+    const struct command *parent = path[depth - 1];
+    for (size_t i = 0; i < parent->commands_count; i++) {
+        ASSERT(depth < COMMAND_DEPTH_MAX);
+        path[depth] = &parent->commands[i];
+        if (!p->man)
+            buf_c(p->out, "\n\n");
+        page_command(p, path, depth + 1, path[depth]->help);
+        page_descendants(p, path, depth + 1);
+    }
+}
+
+/* ---- pages ---- */
+
+/* --help: the named command, then the flags that it inherits, from the innermost group outwards. */
+static void page_named(const struct page *p, const struct command_line *cl, const char *description)
 {
     size_t depth = cl->named_depth;
-    const struct command *c = cl->path[depth - 1];
-    struct buf path = { 0 };
-    for (size_t d = 1; d < depth; d++)
-        buf_printf(&path, "%s%s", d > 1 ? " " : "", cl->path[d]->name);
-    buf_printf(out, "usage: %s%s%.*s", name, path.n ? " " : "", STR_ARG(buf_view(&path)));
-    summary(out, c, depth == 1);
-    buf_c(out, c->commands_count ? " <command> [<args> ...]\n" : "\n");
-    const char *text = depth == 1 || !c->help ? essay : c->help;
-    if (*text) {
-        buf_byte(out, '\n');
-        write_text(out, str_c(text), 0, HELP_WIDTH);
+    page_command(p, cl->path, depth, depth == 1 ? description : cl->path[depth - 1]->help);
+
+    for (size_t d = depth - 1; d-- > 1;) {
+        struct buf heading = { 0 };
+        buf_printf(&heading, "Flags of all %s commands", cl->path[d]->name);
+        buf_byte(&heading, '\0');
+        page_flags(p, cl->path[d], heading.p);
+        buf_deinit(&heading);
     }
-    write_flags(cl, depth, out);
-    if (c->args_count)
-        write_args(c, out);
-    if (c->commands_count && depth == 1) {
-        buf_c(out, "\nCommands:\n  help [<command>...]\n");
-        list_commands(c, out, 1);
-    } else if (c->commands_count) {
-        buf_printf(out, "\nCommands:\n  %.*s\n", STR_ARG(buf_view(&path)));
-        list_commands(c, out, depth);
+    page_program_flags(p, cl->path[0]);
+}
+
+/* --help-long and --help-man: the program, its flags, and then every command. */
+static void page_complete(const struct page *p, const struct command *program,
+                          const char *description)
+{
+    const struct command *path[COMMAND_DEPTH_MAX] = { program };
+    if (p->man) {
+        struct str summary = help_summary(description);
+        summary.n -= str_ends(summary, STR("."));
+        buf_printf(p->out, ".TH %s 1 \"\" \"%s %s\" \"User Commands\"\n.SH NAME\n%s \\- ",
+                   p->program, p->program, TOCSIN_VERSION, p->program);
+        write_roff(p->out, "", summary, "");
     }
-    buf_byte(out, '\n');
-    buf_deinit(&path);
+    page_command(p, path, 1, description);
+
+    if (p->man)
+        buf_c(p->out, ".SH OPTIONS\n");
+    page_program_flags(p, program);
+
+    if (p->man && program->commands_count)
+        buf_c(p->out, ".SH COMMANDS\n");
+    page_descendants(p, path, 1);
 }
 
-/* ---- --help-long: every command with its text and flags ---- */
-
-/* Each command that has none below it, with its whole name and what follows that. */
-static void each_leaf(const struct command *c, struct str path, void (*write)(const struct command *c, struct str usage, struct buf *out),
-                      struct buf *out)
+void command_line_help(const struct command_line *cl, const char *name, const char *description,
+                       struct buf *out)
 {
-    for (size_t i = 0; i < c->commands_count; i++) {
-        const struct command *sub = &c->commands[i];
-        struct buf full = { 0 };
-        buf_printf(&full, "%.*s%s%s", STR_ARG(path), path.n ? " " : "", sub->name);
-        if (sub->commands_count) {
-            each_leaf(sub, buf_view(&full), write, out);
-        } else {
-            summary(&full, sub, false);
-            write(sub, buf_view(&full), out);
-        }
-        buf_deinit(&full);
-    }
-}
-
-static void write_long(const struct command *c, struct str usage, struct buf *out)
-{
-    struct rows rows = { .widest = 0 };
-    bool letters = false;
-    buf_printf(out, "%.*s\n", STR_ARG(usage));
-    write_text(out, str_c(c->help), 4, HELP_WIDTH - 4);
-    buf_byte(out, '\n');
-    for (size_t k = 0; k < c->flags_count; k++)
-        letters = letters || (c->flags[k].letter && !c->flags[k].hidden);
-    add_flags(&rows, c, letters);
-    rows_write(&rows, out, 4);
-    buf_byte(out, '\n');
-}
-
-static void help_long(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
-{
-    const struct command *program = cl->path[0];
-    buf_printf(out, "usage: %s", name);
-    summary(out, program, true);
-    buf_c(out, program->commands_count ? " <command> [<args> ...]\n\n" : "\n\n");
-    write_text(out, str_c(essay), 0, HELP_WIDTH);
-    write_flags(cl, 1, out);
-    if (program->commands_count) {
-        buf_c(out, "\nCommands:\nhelp [<command>...]\n    Show help.\n\n\n");
-        each_leaf(program, STR_EMPTY, write_long, out);
-    }
-    buf_byte(out, '\n');
-}
-
-/* ---- --help-man: a page in man(7) ---- */
-
-/* roff's own characters as text; a line does not begin with a control character. */
-static void roff(struct buf *out, struct str text, bool at_start)
-{
-    for (size_t i = 0; i < text.n; i++) {
-        char c = text.p[i];
-        if (at_start && (c == '.' || c == '\''))
-            buf_c(out, "\\&");
-        at_start = c == '\n';
-        if (c == '\\')
-            buf_c(out, "\\e");
-        else if (c == '-')
-            buf_c(out, "\\-");
-        else
-            buf_byte(out, c);
-    }
-}
-
-/* Without the indent that makes it code: a tab, or up to four blanks. */
-static struct str from_code(struct str line)
-{
-    size_t n = line.p[0] == '\t';
-    while (line.p[0] == ' ' && n < 4 && n < line.n && line.p[n] == ' ')
-        n++;
-    return str_from(line, n);
-}
-
-static void roff_document(struct buf *out, struct str text)
-{
-    bool literal = false, blank = false;
-    struct str rest = text, line;
-    while (rest.n && str_split(&rest, '\n', &line)) {
-        if (is_blank(line)) {
-            blank = true;
-            continue;
-        }
-        bool code = is_code(line);
-        if (literal && !code)
-            buf_c(out, ".fi\n.RE\n");
-        if (blank)
-            buf_c(out, literal && code ? "\n" : ".PP\n");
-        if (code && !literal)
-            buf_c(out, ".RS 4\n.nf\n");
-        literal = code;
-        blank = false;
-        roff(out, code ? from_code(line) : line, true);
-        buf_byte(out, '\n');
-    }
-    if (literal)
-        buf_c(out, ".fi\n.RE\n");
-}
-
-static void man_flag(struct buf *out, const struct flag *f)
-{
-    struct buf shape = { 0 };
-    flag_shape(&shape, f, false);
-    buf_c(out, ".TP\n\\fB");
-    roff(out, buf_view(&shape), false);
-    buf_c(out, "\\fR\n");
-    roff_document(out, str_c(f->help));
-    buf_deinit(&shape);
-}
-
-static void man_flags(struct buf *out, const struct command *c)
-{
-    for (size_t i = 0; i < c->flags_count; i++)
-        if (!c->flags[i].hidden)
-            man_flag(out, &c->flags[i]);
-}
-
-static void man_command(const struct command *c, struct str usage, struct buf *out)
-{
-    buf_c(out, ".SS \"");
-    for (struct str piece; str_split(&usage, '"', &piece);)
-        roff(out, piece, false);
-    buf_c(out, "\"\n");
-    roff_document(out, str_c(c->help));
-    man_flags(out, c);
-}
-
-static void help_man(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
-{
-    const struct command *program = cl->path[0];
-    size_t sentence = str_find(str_c(essay), STR(".\n"));
-    struct str what = sentence == STR_NPOS ? str_trim(str_c(essay)) : str_sub(str_c(essay), 0, sentence);
-    struct buf shape = { 0 };
-    if (what.n && what.p[what.n - 1] == '.')
-        what.n--;
-    buf_printf(out, ".TH %s 1 \"\" \"%s %s\" \"User Commands\"\n.SH NAME\n%s \\- ", name, name, TOCSIN_VERSION, name);
-    roff(out, what, false);
-    buf_printf(out, "\n.SH SYNOPSIS\n\\fB%s\\fR", name);
-    summary(&shape, program, true);
-    buf_c(&shape, program->commands_count ? " <command> [<args> ...]\n" : "\n");
-    roff(out, buf_view(&shape), false);
-    buf_deinit(&shape);
-    buf_c(out, ".SH DESCRIPTION\n");
-    roff_document(out, str_c(essay));
-    buf_c(out, ".SH OPTIONS\n");
-    man_flag(out, &help_flag);
-    man_flags(out, program);
-    man_flag(out, &version_flag);
-    if (program->commands_count) {
-        buf_c(out, ".SH COMMANDS\n");
-        each_leaf(program, STR_EMPTY, man_command, out);
-    }
-}
-
-void command_line_help(const struct command_line *cl, const char *name, const char *essay, struct buf *out)
-{
-    (cl->help_man ? help_man : cl->help_long ? help_long : help_named)(cl, name, essay, out);
+    const struct page p = { .out = out, .program = name, .man = cl->help_man };
+    if (cl->help_man || cl->help_long)
+        page_complete(&p, cl->path[0], description);
+    else
+        page_named(&p, cl, description);
 }
 
 /* ---- completion ---- */
@@ -522,15 +402,17 @@ void command_line_help(const struct command_line *cl, const char *name, const ch
 static void offer_flags(const struct command *c, struct buf *out)
 {
     for (size_t i = 0; i < c->flags_count; i++)
-        if (!c->flags[i].hidden)
+        if (!c->flags[i].hidden && c->flags[i].kind != FLAG_HEADING)
             buf_printf(out, "--%s\n", c->flags[i].name);
 }
 
-static const struct flag *flag_on_path(const struct command *const *path, size_t depth, struct str token)
+static const struct flag *flag_on_path(const struct command *const *path, size_t depth,
+                                       struct str token)
 {
     if (str_starts(token, STR("--")))
         return command_flag(path, depth, str_from(token, 2), 0);
-    return token.n == 2 && token.p[0] == '-' ? command_flag(path, depth, STR_EMPTY, token.p[1]) : NULL;
+    return token.n == 2 && token.p[0] == '-' ? command_flag(path, depth, STR_EMPTY, token.p[1])
+                                             : NULL;
 }
 
 void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out)
@@ -567,19 +449,21 @@ void command_line_complete(const struct command *program, int argc, char **argv,
         buf_printf(out, "%s\n", c->commands[i].name);
 }
 
-/* What bash and zsh evaluate, with % for the program's name. Where nothing is offered, files are completed. */
+/* In both scripts % stands for the program's name. The shell completes file names when the program
+ * offers no candidates. */
 static const char bash_script[] =
-    "_%_bash_autocomplete() {\n"
-    "    local cur opts\n"
+    "_%_complete() {\n"
+    "    local typed=(\"${COMP_WORDS[@]:1:COMP_CWORD}\") candidate\n"
     "    COMPREPLY=()\n"
-    "    cur=\"${COMP_WORDS[COMP_CWORD]}\"\n"
-    "    opts=$( ${COMP_WORDS[0]} --completion-bash \"${COMP_WORDS[@]:1:$COMP_CWORD}\" )\n"
-    "    COMPREPLY=( $(compgen -W \"${opts}\" -- \"${cur}\") )\n"
-    "    return 0\n"
+    "    while read -r candidate; do\n"
+    "        if [[ $candidate && $candidate == \"${COMP_WORDS[COMP_CWORD]}\"* ]]; then\n"
+    "            COMPREPLY+=(\"$candidate\")\n"
+    "        fi\n"
+    "    done <<< \"$(${COMP_WORDS[0]} --completion-bash \"${typed[@]}\")\"\n"
     "}\n"
-    "complete -o default -F _%_bash_autocomplete %\n";
+    "complete -o default -F _%_complete %\n";
 
-/* Works both ways: sourced by a start-up file, and as a file _NAME in a folder of fpath. */
+/* The zsh script works when a startup file sources it, and as a file _NAME in a directory of fpath. */
 static const char zsh_script[] =
     "#compdef %\n"
     "_%() {\n"
@@ -596,11 +480,5 @@ static const char zsh_script[] =
 
 void command_line_completion_script(const char *name, bool zsh, struct buf *out)
 {
-    struct str rest = str_c(zsh ? zsh_script : bash_script), piece;
-    str_split(&rest, '%', &piece);
-    buf_str(out, piece);
-    while (str_split(&rest, '%', &piece)) {
-        buf_c(out, name);
-        buf_str(out, piece);
-    }
+    write_with_name(out, zsh ? zsh_script : bash_script, name);
 }

@@ -291,9 +291,8 @@ int promtool_query_analyze(struct ctl *c)
         return ctl_fail(c);
     buf_c(&c->out, "Bucket stats for each histogram series over time\n"
                    "------------------------------------------------\n"
-                   "First the min, avg, and max number of populated buckets, followed by the total\n"
-                   "number of buckets (only if different from the max number of populated buckets\n"
-                   "which is typical for classic but not native histograms).\n\n");
+                   "Each line gives the lowest, mean and highest count of non-empty buckets. A\n"
+                   "fourth value, if present, counts all buckets including the empty ones.\n\n");
     bool ok = true;
     for (size_t i = 0; ok && i < c->f.matchers.n; i++)
         ok = analyze(&x, c->f.matchers.v[i], end);

@@ -43,6 +43,8 @@ static struct str flag_text(struct arena *a, const void *values, const struct fl
     case FLAG_PROM_DURATION:
         duration_write(&b, *(const int64_t *)(const void *)field);
         break;
+    case FLAG_HEADING:
+        break;
     }
     return arena_str_take(a, &b);
 }
@@ -50,11 +52,13 @@ static struct str flag_text(struct arena *a, const void *values, const struct fl
 const struct http_param *flag_values(struct arena *a, const struct command *c, const void *values, size_t *count)
 {
     struct http_param *v = arena_alloc_array(a, c->flags_count, sizeof *v);
+    *count = 0;
     for (size_t i = 0; i < c->flags_count; i++) {
+        if (c->flags[i].kind == FLAG_HEADING)
+            continue;
         const struct str text = flag_text(a, values, &c->flags[i]);
-        v[i] = (struct http_param){ str_c(c->flags[i].name), c->flags[i].secret && text.n ? STR("<secret>") : text };
+        v[(*count)++] = (struct http_param){ str_c(c->flags[i].name), c->flags[i].secret && text.n ? STR("<secret>") : text };
     }
-    *count = c->flags_count;
     qsort(v, *count, sizeof *v, by_name);
     return v;
 }

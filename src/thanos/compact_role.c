@@ -37,47 +37,60 @@ struct compact_options_given {
 
 #define F(kind, field, name, fallback, help, ...) ROLE_FLAG(struct compact_options_given, kind, field, name, fallback, help, __VA_ARGS__)
 static const struct flag flags[] = {
-    ROLE_FLAGS(struct compact_options_given, common),
     ROLE_BUCKET_FLAGS(struct compact_options_given, bucket),
-    F(STR, data_dir, "data-dir", "./data", "Data directory in which to cache blocks and process compactions."),
-    F(GO_DURATION, consistency_delay_ns, "consistency-delay", "30m", "Minimum age of fresh (non-compacted) blocks before they are being processed."),
-    F(PROM_DURATION, retention_raw_ms, "retention.resolution-raw", "0d", "How long to retain raw samples in bucket. Setting this to 0d will retain samples of this resolution forever."),
-    F(PROM_DURATION, retention_5m_ms, "retention.resolution-5m", "0d", "How long to retain samples of resolution 1 (5 minutes) in bucket. Setting this to 0d will retain samples of this resolution forever."),
-    F(PROM_DURATION, retention_1h_ms, "retention.resolution-1h", "0d", "How long to retain samples of resolution 2 (1 hour) in bucket. Setting this to 0d will retain samples of this resolution forever."),
-    F(STRS, series_retention, "retention.series", NULL, "How long to retain some series, in every resolution: a duration and a selector, such as '7d {__name__=~\"debug_.+\"}'. Once a block is older than that, it is written again without them. May be repeated.", .placeholder = "RULE"),
-    F(BOOL, wait, "wait", "false", "Do not exit after all compactions have been processed and wait for new work.", .letter = 'w'),
-    F(GO_DURATION, wait_interval_ns, "wait-interval", "5m", "Wait interval between consecutive compaction runs and bucket refreshes. Only works when --wait flag specified."),
-    F(BOOL, downsampling_disabled, "downsampling.disable", "false", "Disables downsampling. Queries over long ranges then read every sample."),
-    F(PROM_DURATION, delete_delay_ms, "delete-delay", "48h", "Time before a block marked for deletion is deleted from bucket. With 0s blocks are deleted straight away, which can fail queries that still read them."),
-    F(STRS, replica_labels, "deduplication.replica-label", NULL, "Label to treat as a replica indicator of blocks that are then merged into one. This cannot be undone. May be repeated, or a comma separated list.", .placeholder = "LABEL"),
-    F(ENUM, dedup_func, "deduplication.func", "", "How overlapping blocks are merged: \"\" keeps every sample of all, \"penalty\" stays with one replica as long as it has samples.", .choices = ",penalty"),
-    F(ENUM, hash_func, "hash-func", "", "Hash function to use when calculating the hashes of produced files. Possible values are: \"\", \"SHA256\".", .choices = ",SHA256"),
-    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Start of time range limit to compact: RFC 3339, or a duration relative to current time, such as -1d."),
-    F(STR, max_time, "max-time", "9999-12-31T23:59:59Z", "End of time range limit to compact: RFC 3339, or a duration relative to current time, such as -1d."),
-    F(STR, relabel, "selector.relabel-config", "", "Relabeling rules that choose blocks by their external labels and __block_id."),
-    F(STR, relabel_file, "selector.relabel-config-file", "", "Path to a file with relabeling rules that choose blocks.", .placeholder = "<file-path>"),
-    F(I64, meta_concurrency, "block-meta-fetch-concurrency", "32", "Number of block metadata files that are fetched at the same time."),
-    F(ENUM, discovery, "block-discovery-strategy", "concurrent", "Accepted for compatibility: one list of all objects is asked for.", .choices = "concurrent,recursive", .inactive = true),
-    F(I64, files_concurrency, "block-files-concurrency", "1", "Accepted for compatibility.", .inactive = true),
-    F(I64, concurrency, "compact.concurrency", "1", "Number of groups that are compacted, and of blocks that are downsampled, at the same time."),
-    F(I64, fetch_concurrency, "compact.blocks-fetch-concurrency", "1", "Accepted for compatibility.", .inactive = true),
-    F(I64, downsample_concurrency, "downsample.concurrency", "1", "The same as --compact.concurrency; the larger one counts."),
-    F(GO_DURATION, cleanup_interval_ns, "compact.cleanup-interval", "5m", "Accepted for compatibility: marked blocks are deleted between any two compactions.", .inactive = true),
-    F(GO_DURATION, progress_interval_ns, "compact.progress-interval", "5m", "Accepted for compatibility.", .inactive = true),
-    F(BOOL, vertical, "compact.enable-vertical-compaction", "false", "Allow overlaps and merge them. This cannot be undone.", .hidden = true),
-    F(BYTES, index_bytes_max, "compact.block-max-index-size", "64GB", "Maximum index size for the resulted block during any compaction.", .hidden = true),
-    F(BOOL, skip_out_of_order, "compact.skip-block-with-out-of-order-chunks", "false", "Accepted for compatibility: such chunks are put in order.", .hidden = true, .inactive = true),
-    F(BOOL, halt_on_error, "debug.halt-on-error", "true", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(BOOL, accept_malformed_index, "debug.accept-malformed-index", "false", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(I64, max_compaction_level, "debug.max-compaction-level", "4", "Maximum compaction level: 0=1h, 1=2h, 2=8h, 3=48h, 4=336h.", .hidden = true),
+    F(STR, data_dir, "data-dir", "./data", "Scratch directory. It needs room for the input and output blocks of the compactions that run at once.", .placeholder = "DIR"),
+    F(I64, meta_concurrency, "block-meta-fetch-concurrency", "32", "Number of meta.json files to download in parallel."),
+    F(ENUM, hash_func, "hash-func", "", "Set to SHA256 to record a checksum of each uploaded file in meta.json.", .choices = ",SHA256"),
+
+    FLAGS_HEADING("Block selection"),
+    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Ignore blocks that end before this time. Give an RFC 3339 timestamp or an offset from now, such as -1d.", .placeholder = "TIME"),
+    F(STR, max_time, "max-time", "9999-12-31T23:59:59Z", "Ignore blocks that start after this time. Give an RFC 3339 timestamp or an offset from now, such as -1d.", .placeholder = "TIME"),
+    F(GO_DURATION, consistency_delay_ns, "consistency-delay", "30m", "Ignore an uncompacted block until it is this old, so that its upload has finished."),
+    F(STR, relabel_file, "selector.relabel-config-file", "", "YAML file of relabeling rules that keep or drop blocks by their external labels and __block_id.", .placeholder = "FILE"),
+    F(STR, relabel, "selector.relabel-config", "", "Inline form of --selector.relabel-config-file.", .placeholder = "YAML"),
+
+    FLAGS_HEADING("Compaction and downsampling"),
+    F(BOOL, wait, "wait", "false", "Keep running, and process the bucket again after every --wait-interval. Without this flag the compactor exits after one pass.", .letter = 'w'),
+    F(GO_DURATION, wait_interval_ns, "wait-interval", "5m", "Time from one pass over the bucket to the next, with --wait."),
+    F(I64, concurrency, "compact.concurrency", "1", "Number of compaction or downsampling jobs to run in parallel."),
+    F(I64, downsample_concurrency, "downsample.concurrency", "1", "Alias of --compact.concurrency. The larger of the two values applies."),
+    F(BOOL, downsampling_disabled, "downsampling.disable", "false", "Do not create blocks with 5m and 1h resolution. Queries over long ranges then read raw samples."),
+    F(STRS, replica_labels, "deduplication.replica-label", NULL, "Merge blocks that differ only in this external label, and remove the label. This cannot be undone. Repeatable; accepts a list separated by commas.", .placeholder = "LABEL"),
+    F(ENUM, dedup_func, "deduplication.func", "", "How to merge overlapping series. The empty default keeps every sample. \"penalty\" follows one replica and switches to another at a gap.", .choices = ",penalty"),
+    F(BOOL, vertical, "compact.enable-vertical-compaction", "false", "Merge blocks whose time ranges overlap. This cannot be undone.", .hidden = true),
+    F(BYTES, index_bytes_max, "compact.block-max-index-size", "64GB", "Do not plan a compaction whose index would exceed this size.", .hidden = true),
+    F(I64, max_compaction_level, "debug.max-compaction-level", "4", "Longest block range to create: 0 is 1h, 1 is 2h, 2 is 8h, 3 is 2d and 4 is 14d.", .hidden = true),
+
+    FLAGS_HEADING("Retention"),
+    F(PROM_DURATION, retention_raw_ms, "retention.resolution-raw", "0d", "Delete blocks of raw samples that are older than this. 0d never deletes them."),
+    F(PROM_DURATION, retention_5m_ms, "retention.resolution-5m", "0d", "Delete blocks with 5m resolution that are older than this. 0d never deletes them."),
+    F(PROM_DURATION, retention_1h_ms, "retention.resolution-1h", "0d", "Delete blocks with 1h resolution that are older than this. 0d never deletes them."),
+    F(STRS, series_retention, "retention.series", NULL, "Retention for selected series at every resolution, written as a duration and a selector: '7d {__name__=~\"debug_.+\"}'. Older blocks are rewritten without those series. Repeatable.", .placeholder = "RULE"),
+    F(PROM_DURATION, delete_delay_ms, "delete-delay", "48h", "How long a block stays in the bucket after it gets a deletion mark. Store gateways need this time to switch to its replacement; 0s can make running queries fail."),
+
+    ROLE_FLAGS(struct compact_options_given, common),
     ROLE_WEB_FLAGS(struct compact_options_given, web),
-    F(STR, bucket_web_label, "bucket-web-label", "", "Accepted for compatibility.", .inactive = true),
-    F(GO_DURATION, viewer_interval_ns, "block-viewer.global.sync-block-interval", "1m", "Accepted for compatibility.", .inactive = true),
-    F(GO_DURATION, viewer_timeout_ns, "block-viewer.global.sync-block-timeout", "5m", "Accepted for compatibility.", .inactive = true),
-    F(BOOL, web_disabled, "web.disable", "false", "Accepted for compatibility: there is no block viewer.", .inactive = true),
-    F(BOOL, admin_disabled, "disable-admin-operations", "false", "Accepted for compatibility.", .inactive = true),
+
+    /* The help lists inactive flags under a heading of their own. */
+    F(ENUM, discovery, "block-discovery-strategy", "concurrent", "The bucket is always read with one recursive listing.", .choices = "concurrent,recursive", .inactive = true),
+    F(I64, files_concurrency, "block-files-concurrency", "1", "Transfers of block files are not tunable.", .inactive = true),
+    F(I64, fetch_concurrency, "compact.blocks-fetch-concurrency", "1", "Transfers of block files are not tunable.", .inactive = true),
+    F(GO_DURATION, cleanup_interval_ns, "compact.cleanup-interval", "5m", "Marked blocks are deleted between compactions.", .inactive = true),
+    F(GO_DURATION, progress_interval_ns, "compact.progress-interval", "5m", "The backlog metrics are updated during each pass.", .inactive = true),
+    F(BOOL, skip_out_of_order, "compact.skip-block-with-out-of-order-chunks", "false", "Out-of-order chunks are sorted during compaction.", .hidden = true, .inactive = true),
+    F(BOOL, halt_on_error, "debug.halt-on-error", "true", "A faulty group is quarantined and the others continue.", .hidden = true, .inactive = true),
+    F(BOOL, accept_malformed_index, "debug.accept-malformed-index", "false", "A block with a corrupt index is quarantined.", .hidden = true, .inactive = true),
+    F(STR, bucket_web_label, "bucket-web-label", "", "There is no block viewer.", .inactive = true),
+    F(GO_DURATION, viewer_interval_ns, "block-viewer.global.sync-block-interval", "1m", "There is no block viewer.", .inactive = true),
+    F(GO_DURATION, viewer_timeout_ns, "block-viewer.global.sync-block-timeout", "5m", "There is no block viewer.", .inactive = true),
+    F(BOOL, web_disabled, "web.disable", "false", "There is no block viewer.", .inactive = true),
+    F(BOOL, admin_disabled, "disable-admin-operations", "false", "There is no block viewer.", .inactive = true),
 };
-static const struct command command = { .flags = flags, .flags_count = ARRAY_LEN(flags) };
+static const struct command command = {
+    .flags = flags,
+    .flags_count = ARRAY_LEN(flags),
+    .examples = "% --objstore.config-file=bucket.yml --wait --retention.resolution-raw=90d",
+};
 
 struct compact_role {
     const struct compact_options_given *o;
@@ -240,7 +253,10 @@ static int run(const struct command_line *cl)
 
 const struct role compact_role = {
     .name = "compact",
-    .help = "Continuously compacts blocks in an object store bucket.",
+    .help = "Compact, downsample and expire the blocks in a bucket.\n\n"
+            "The compactor merges small blocks into larger ones, adds copies with 5m and 1h "
+            "resolution, and deletes data that has passed its retention. It accepts the flags of "
+            "\"thanos compact\".",
     .flags = &command,
     .options_bytes = sizeof(struct compact_options_given),
     .run = run,

@@ -29,7 +29,7 @@
 
 struct role {
     const char *name;            /* the first word of the command line */
-    const char *help;
+    const char *help;            /* a one-line summary, a blank line, then details */
     const struct command *flags; /* a command without a name */
     size_t options_bytes;        /* of the struct that the flags fill; it begins with role_options */
     int (*run)(const struct command_line *cl); /* cl->values are the options; exit code */
@@ -50,28 +50,31 @@ struct role_options {
     { .name = (name_), .kind = FLAG_##kind_, .offset = offsetof(type, field), .fallback = (fallback_), .help = (help_), __VA_ARGS__ }
 /* Rows of the table of flags; `common` is the member of `type`. */
 #define ROLE_FLAGS(type, common)                                                                                                     \
-    ROLE_FLAG(type, ENUM, common.log_level, "log.level", "info", "Log filtering level.", .choices = "error,warn,info,debug"),         \
-    ROLE_FLAG(type, ENUM, common.log_format, "log.format", "logfmt", "Log format to use. Possible options: logfmt, json or journald.", \
+    FLAGS_HEADING("Logging"), \
+    ROLE_FLAG(type, ENUM, common.log_level, "log.level", "info", "Lowest severity to log.", .choices = "error,warn,info,debug"), \
+    ROLE_FLAG(type, ENUM, common.log_format, "log.format", "logfmt", "Encoding of log lines. \"journald\" is an alias of \"logfmt\".", \
               .choices = "logfmt,json,journald"),                                                                                    \
-    ROLE_FLAG(type, STR, common.http_address, "http-address", "0.0.0.0:10902", "Listen host:port for HTTP endpoints."),                \
-    ROLE_FLAG(type, PROM_DURATION, common.http_grace_ms, "http-grace-period", "2m", "Time to wait after an interrupt received for HTTP Server."), \
-    ROLE_FLAG(type, STR, common.http_config, "http.config", "", "Path to the configuration file that can enable TLS or authentication for all HTTP endpoints."), \
-    ROLE_FLAG(type, STR, common.debug_name, "debug.name", "", "Accepted for compatibility.", .hidden = true, .inactive = true),       \
-    ROLE_FLAG(type, STR, common.tracing_config, "tracing.config", "", "Tracing configuration.", .inactive = true, .secret = true),    \
-    ROLE_FLAG(type, STR, common.tracing_config_file, "tracing.config-file", "", "Path to a tracing configuration.", .inactive = true), \
-    ROLE_FLAG(type, BOOL, common.auto_gomemlimit, "enable-auto-gomemlimit", "false", "Accepted for compatibility.", .inactive = true), \
-    ROLE_FLAG(type, F64, common.auto_gomemlimit_ratio, "auto-gomemlimit.ratio", "0.9", "Accepted for compatibility.", .inactive = true)
+    FLAGS_HEADING("HTTP server"), \
+    ROLE_FLAG(type, STR, common.http_address, "http-address", "0.0.0.0:10902", "Address on which to serve metrics, health checks and the HTTP API.", .placeholder = "HOST:PORT"), \
+    ROLE_FLAG(type, PROM_DURATION, common.http_grace_ms, "http-grace-period", "2m", "How long shutdown waits for HTTP requests that are in progress."), \
+    ROLE_FLAG(type, STR, common.http_config, "http.config", "", "YAML file with the TLS settings and the basic authentication users of the HTTP server.", .placeholder = "FILE"), \
+    ROLE_FLAG(type, STR, common.debug_name, "debug.name", "", "Log lines carry no instance name.", .hidden = true, .inactive = true), \
+    ROLE_FLAG(type, STR, common.tracing_config, "tracing.config", "", "Tracing is not implemented.", .inactive = true, .secret = true), \
+    ROLE_FLAG(type, STR, common.tracing_config_file, "tracing.config-file", "", "Tracing is not implemented.", .inactive = true), \
+    ROLE_FLAG(type, BOOL, common.auto_gomemlimit, "enable-auto-gomemlimit", "false", "tocsin has no Go runtime.", .inactive = true), \
+    ROLE_FLAG(type, F64, common.auto_gomemlimit_ratio, "auto-gomemlimit.ratio", "0.9", "tocsin has no Go runtime.", .inactive = true)
 
-/* Of roles that have pages or an API. */
+/* Options of the web UI and the query API. ROLE_WEB_FLAGS follows ROLE_FLAGS in a table, because its
+ * flags belong under the heading "HTTP server". */
 struct role_web_options {
     struct str external_prefix, prefix_header, route_prefix;
     bool cors_disabled;
 };
 #define ROLE_WEB_FLAGS(type, web)                                                                                                    \
-    ROLE_FLAG(type, STR, web.external_prefix, "web.external-prefix", "", "Static prefix for all HTML links and redirect URLs in the web interface."), \
-    ROLE_FLAG(type, STR, web.prefix_header, "web.prefix-header", "", "Name of HTTP request header used for dynamic prefixing of UI links and redirects.", .inactive = true), \
-    ROLE_FLAG(type, STR, web.route_prefix, "web.route-prefix", "", "Prefix for API and UI endpoints."),                                  \
-    ROLE_FLAG(type, BOOL, web.cors_disabled, "web.disable-cors", "false", "Whether to disable CORS headers to be set by Thanos.")
+    ROLE_FLAG(type, STR, web.external_prefix, "web.external-prefix", "", "Path under which the querier serves its API and web UI if --web.route-prefix is not set.", .placeholder = "PATH"), \
+    ROLE_FLAG(type, STR, web.prefix_header, "web.prefix-header", "", "The path prefix is not read from requests.", .inactive = true), \
+    ROLE_FLAG(type, STR, web.route_prefix, "web.route-prefix", "", "Serve the query API and the web UI below this path. Applies to the query and rule components.", .placeholder = "PATH"), \
+    ROLE_FLAG(type, BOOL, web.cors_disabled, "web.disable-cors", "false", "Send no CORS headers, so that pages from other origins cannot call the query API.")
 
 struct web_access;
 

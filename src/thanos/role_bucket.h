@@ -12,8 +12,9 @@ struct role_bucket_options {
     struct str config, config_file;
 };
 #define ROLE_BUCKET_FLAGS(type, bucket)                                                                                              \
-    ROLE_FLAG(type, STR, bucket.config, "objstore.config", "", "Object store configuration in YAML, in place of a file.", .placeholder = "<content>", .secret = true), \
-    ROLE_FLAG(type, STR, bucket.config_file, "objstore.config-file", "", "Path to YAML file that contains object store configuration.", .placeholder = "<file-path>")
+    FLAGS_HEADING("Object storage"), \
+    ROLE_FLAG(type, STR, bucket.config, "objstore.config", "", "Inline form of --objstore.config-file.", .secret = true, .placeholder = "YAML"), \
+    ROLE_FLAG(type, STR, bucket.config_file, "objstore.config-file", "", "YAML file, in the format of Thanos, that describes the bucket and its credentials.", .placeholder = "FILE")
 
 struct objstore;
 struct role_bucket {

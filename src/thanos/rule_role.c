@@ -50,72 +50,87 @@ struct rule_options_given {
 };
 
 #define F(kind, field, name, fallback, help, ...) ROLE_FLAG(struct rule_options_given, kind, field, name, fallback, help, __VA_ARGS__)
-#define OLD "Accepted for compatibility."
 static const struct flag flags[] = {
-    ROLE_FLAGS(struct rule_options_given, common),
-    ROLE_GRPC_FLAGS(struct rule_options_given, grpc),
-    ROLE_WEB_FLAGS(struct rule_options_given, web),
+    FLAGS_HEADING("Rules"),
+    F(STRS, rule_files, "rule-file", "rules/", "File or glob pattern with rule groups. SIGHUP or a POST to /-/reload loads the files again. Repeatable.", .placeholder = "PATTERN"),
+    F(STRS, labels, "label", NULL, "External label that identifies this ruler. It is added to alerts, series and blocks. Repeatable.", .placeholder = "NAME=\"VALUE\""),
+    F(GO_DURATION, interval_ns, "eval-interval", "1m", "How often to evaluate a group that has no interval field."),
+    F(GO_DURATION, offset_ns, "rule-query-offset", "0s", "How far in the past to evaluate a group that has no query_offset field."),
+    F(I64, concurrency, "rule-concurrent-evaluation", "1", "Number of independent rules that may be evaluated in parallel."),
+    F(GO_DURATION, outage_ns, "for-outage-tolerance", "1h", "After a restart, alerts keep the time that they have already spent pending if the ruler was down for less than this."),
+    F(GO_DURATION, grace_ns, "for-grace-period", "10m", "After a restart, a restored pending alert waits at least this long before it fires. Rules with a shorter \"for\" start over instead."),
+    F(STRS, features, "enable-feature", NULL, "Optional PromQL features to turn on, separated by commas, such as promql-experimental-functions.", .placeholder = "NAME,..."),
+
+    FLAGS_HEADING("Queriers"),
+    F(STRS, queries, "query", NULL, "HTTP query API that evaluates the rule expressions, as host:port or a URL. A name with the prefix dns+ or dnssrv+ is resolved periodically. Repeatable.", .secret = true, .placeholder = "ADDRESS"),
+    F(STRS, grpc_queries, "grpc-query-endpoint", NULL, "Like --query, but for the gRPC query API of Thanos. Repeatable.", .placeholder = "ADDRESS"),
+    F(STR, query_config_file, "query.config-file", "", "YAML file that lists queriers and their HTTP client settings.", .placeholder = "FILE"),
+    F(STR, query_config, "query.config", "", "Inline form of --query.config-file.", .secret = true, .placeholder = "YAML"),
+    F(STRS, query_files, "query.sd-files", NULL, "File or glob pattern with querier addresses in the format of file_sd_configs. Repeatable.", .placeholder = "PATTERN"),
+    F(GO_DURATION, query_dns_ns, "query.sd-dns-interval", "30s", "How often to resolve querier names and read --query.sd-files."),
+    F(ENUM, query_method, "query.http-method", "POST", "Request method for queries.", .choices = "GET,POST"),
+    F(BOOL, only_prometheus, "query.only-prometheus-params", "false", "Omit the request parameters that are specific to Thanos.", .hidden = true),
+
+    FLAGS_HEADING("Alerts"),
+    F(STRS, alertmanagers, "alertmanagers.url", NULL, "Alertmanager that receives the alerts. Put dns+ or dnssrv+ before the scheme to send to every address of a name; the default port is then 9093. Repeatable.", .secret = true, .placeholder = "URL"),
+    F(STR, alert_config_file, "alertmanagers.config-file", "", "YAML file that lists Alertmanagers and their HTTP client settings.", .placeholder = "FILE"),
+    F(STR, alert_config, "alertmanagers.config", "", "Inline form of --alertmanagers.config-file.", .secret = true, .placeholder = "YAML"),
+    F(GO_DURATION, alert_timeout_ns, "alertmanagers.send-timeout", "10s", "Deadline for one request to an Alertmanager."),
+    F(GO_DURATION, resend_ns, "resend-delay", "1m", "How long the ruler waits before it sends an unchanged firing alert again."),
+    F(STR, alert_url, "alert.query-url", "", "Base URL of the query UI to which an alert's generatorURL links.", .placeholder = "URL"),
+    F(STR, alert_template, "alert.query-template", "/graph?g0.expr={{.Expr}}&g0.tab=1", "Text that follows --alert.query-url in generatorURL. {{.Expr}} stands for the rule's expression."),
+    F(STRS, label_drop, "alert.label-drop", NULL, "Remove this label from outgoing alerts. Name the replica label, so that Alertmanager deduplicates the alerts of several rulers. Repeatable."),
+    F(STR, relabel_file, "alert.relabel-config-file", "", "YAML file of relabeling rules for outgoing alerts.", .placeholder = "FILE"),
+    F(STR, relabel, "alert.relabel-config", "", "Inline form of --alert.relabel-config-file.", .placeholder = "YAML"),
+
+    FLAGS_HEADING("Storage of rule results"),
+    F(STR, data_dir, "data-dir", "data/", "Directory for the ruler's TSDB.", .placeholder = "DIR"),
+    F(PROM_DURATION, block_ms, "tsdb.block-duration", "2h", "Time range of the blocks that the ruler writes."),
+    F(PROM_DURATION, retention_ms, "tsdb.retention", "48h", "Delete local blocks that are older than this. A block that still has to be uploaded is kept."),
+    F(BOOL, no_lock, "tsdb.no-lockfile", "false", "Do not lock --data-dir against a second process."),
+    F(BOOL, wal_compression, "tsdb.wal-compression", "true", "Compress WAL records, which saves disk space at a small CPU cost."),
+    F(STR, write_config_file, "remote-write.config-file", "", "YAML file with a remote_write section. The ruler then sends its series to those endpoints and does not serve them over the StoreAPI.", .placeholder = "FILE"),
+    F(STR, write_config, "remote-write.config", "", "Inline form of --remote-write.config-file.", .secret = true, .placeholder = "YAML"),
+
     ROLE_BUCKET_FLAGS(struct rule_options_given, bucket),
-    F(STRS, labels, "label", NULL, "Labels to be applied to all generated metrics (repeated); they identify the ruler and its blocks.", .placeholder = "<name>=\"<value>\""),
-    F(STR, data_dir, "data-dir", "data/", "data directory"),
-    F(STRS, rule_files, "rule-file", "rules/", "Rule files that should be used by rule manager. Can be in glob format (repeated). SIGHUP or POST /-/reload reads them again."),
-    F(GO_DURATION, resend_ns, "resend-delay", "1m", "Minimum amount of time to wait before resending an alert to Alertmanager."),
-    F(GO_DURATION, interval_ns, "eval-interval", "1m", "The default evaluation interval to use."),
-    F(GO_DURATION, offset_ns, "rule-query-offset", "0s", "The default rule group query_offset duration to use."),
-    F(GO_DURATION, outage_ns, "for-outage-tolerance", "1h", "Max time to tolerate an outage for restoring \"for\" state of alert."),
-    F(GO_DURATION, grace_ns, "for-grace-period", "10m", "Minimum duration between alert and restored \"for\" state, for alerts whose \"for\" is longer."),
-    F(STRS, ignored_labels, "restore-ignored-label", NULL, OLD, .inactive = true),
-    F(I64, concurrency, "rule-concurrent-evaluation", "1", "How many rules can be evaluated concurrently."),
-    F(STRS, queries, "query", NULL, "Addresses of query API servers (repeatable): host:port, a URL, or with 'dns+' or 'dnssrv+' a name that is looked up again and again.", .placeholder = "<query>", .secret = true),
-    F(STR, query_config, "query.config", "", "Query API servers in YAML, in place of a file.", .placeholder = "<content>", .secret = true),
-    F(STR, query_config_file, "query.config-file", "", "Path to YAML file that contains query API servers configuration.", .placeholder = "<file-path>"),
-    F(STRS, query_files, "query.sd-files", NULL, "Path to file that contains addresses of query API servers. The path can be a glob pattern (repeatable).", .placeholder = "<path>"),
-    F(GO_DURATION, query_files_ns, "query.sd-interval", "5m", "Accepted for compatibility: files are read again with each DNS resolution.", .inactive = true),
-    F(GO_DURATION, query_dns_ns, "query.sd-dns-interval", "30s", "Interval between DNS resolutions."),
-    F(ENUM, query_method, "query.http-method", "POST", "HTTP method to use when sending queries.", .choices = "GET,POST"),
-    F(STR, query_resolver, "query.sd-dns-resolver", "miekgdns", OLD, .hidden = true, .inactive = true),
-    F(GO_DURATION, query_step_ns, "query.default-step", "1s", OLD, .inactive = true),
-    F(BOOL, only_prometheus, "query.only-prometheus-params", "false", "Ask without the parameters that only Thanos's API has.", .hidden = true),
-    F(BOOL, x_functions, "query.enable-x-functions", "false", OLD, .inactive = true),
-    F(STRS, grpc_queries, "grpc-query-endpoint", NULL, "Addresses of Thanos gRPC query API servers (repeatable): host:port, or with 'dns+' or 'dnssrv+' a name that is looked up again and again.", .placeholder = "<endpoint>"),
-    F(STRS, features, "enable-feature", NULL, "Comma separated feature names to enable: promql-experimental-functions."),
-    F(STRS, alertmanagers, "alertmanagers.url", NULL, "Alertmanager replica URLs to push firing alerts. The scheme may be prefixed with 'dns+' or 'dnssrv+'. The port of a name that is looked up defaults to 9093.", .secret = true),
-    F(GO_DURATION, alert_timeout_ns, "alertmanagers.send-timeout", "10s", "Timeout for sending alerts to Alertmanager"),
-    F(GO_DURATION, alert_dns_ns, "alertmanagers.sd-dns-interval", "30s", "Accepted for compatibility: it is 30s.", .inactive = true),
-    F(STR, alert_config, "alertmanagers.config", "", "Alerting configuration in YAML, in place of a file.", .placeholder = "<content>", .secret = true),
-    F(STR, alert_config_file, "alertmanagers.config-file", "", "Path to YAML file that contains alerting configuration.", .placeholder = "<file-path>"),
-    F(STR, alert_url, "alert.query-url", "", "The external Thanos Query URL that would be set in all alerts 'Source' field"),
-    F(STR, alert_template, "alert.query-template", "/graph?g0.expr={{.Expr}}&g0.tab=1", "Template to use in alerts source field. Need only include {{.Expr}} parameter"),
-    F(STRS, label_drop, "alert.label-drop", NULL, "Labels by name to drop before sending to alertmanager (repeated), so that alerts of replicas are the same."),
-    F(STR, relabel, "alert.relabel-config", "", "Alert relabelling configuration in YAML, in place of a file.", .placeholder = "<content>"),
-    F(STR, relabel_file, "alert.relabel-config-file", "", "Path to YAML file that contains alert relabelling configuration.", .placeholder = "<file-path>"),
-    F(STR, write_config, "remote-write.config", "", "The same in YAML, in place of a file.", .placeholder = "<content>", .secret = true),
-    F(STR, write_config_file, "remote-write.config-file", "", "Path to YAML file with a section remote_write: series go there, and the ruler is no store.", .placeholder = "<file-path>"),
-    F(PROM_DURATION, block_ms, "tsdb.block-duration", "2h", "Block duration for TSDB block."),
-    F(PROM_DURATION, retention_ms, "tsdb.retention", "48h", "Block retention time on local disk. What is not in the bucket yet stays longer."),
-    F(BOOL, no_lock, "tsdb.no-lockfile", "false", "Do not create lockfile in TSDB data directory."),
-    F(BOOL, wal_compression, "tsdb.wal-compression", "true", "Compress the tsdb WAL."),
-    F(BOOL, native_histograms, "tsdb.enable-native-histograms", "true", OLD, .inactive = true),
-    F(BOOL, upload_compacted, "shipper.upload-compacted", "false", OLD, .inactive = true),
-    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false", OLD, .hidden = true, .inactive = true),
-    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false", "Go on with newer blocks when one cannot be uploaded.", .hidden = true),
-    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false", OLD, .hidden = true, .inactive = true),
-    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "the file to store shipper metadata in"),
-    F(I64, upload_concurrency, "shipper.upload-concurrency", "0", OLD, .inactive = true),
-    F(ENUM, hash_func, "hash-func", "", "Specify which hash function to use when calculating the hashes of produced files.", .choices = ",SHA256"),
-    F(STR, request_log, "request.logging-config", "", OLD, .inactive = true),
-    F(STR, request_log_file, "request.logging-config-file", "", OLD, .inactive = true),
+    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false", "Continue with newer blocks when an upload fails.", .hidden = true),
+    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "Name of the file in --data-dir that lists the uploaded blocks."),
+    F(ENUM, hash_func, "hash-func", "", "Set to SHA256 to record a checksum of each uploaded file in meta.json.", .choices = ",SHA256"),
+
+    ROLE_GRPC_FLAGS(struct rule_options_given, grpc),
+
+    ROLE_FLAGS(struct rule_options_given, common),
+    ROLE_WEB_FLAGS(struct rule_options_given, web),
+
+    /* The help lists inactive flags under a heading of their own. */
+    F(STRS, ignored_labels, "restore-ignored-label", NULL, "The labels for restoring alert state are not configurable.", .inactive = true),
+    F(GO_DURATION, query_files_ns, "query.sd-interval", "5m", "The files are read at every --query.sd-dns-interval.", .inactive = true),
+    F(STR, query_resolver, "query.sd-dns-resolver", "miekgdns", "There is only one DNS resolver.", .hidden = true, .inactive = true),
+    F(GO_DURATION, query_step_ns, "query.default-step", "1s", "The ruler sends only instant queries.", .inactive = true),
+    F(BOOL, x_functions, "query.enable-x-functions", "false", "xrate, xincrease and xdelta are not implemented.", .inactive = true),
+    F(GO_DURATION, alert_dns_ns, "alertmanagers.sd-dns-interval", "30s", "Alertmanager names are resolved every 30 seconds.", .inactive = true),
+    F(BOOL, native_histograms, "tsdb.enable-native-histograms", "true", "The TSDB always accepts native histograms.", .inactive = true),
+    F(BOOL, upload_compacted, "shipper.upload-compacted", "false", "The ruler does not compact its blocks.", .inactive = true),
+    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false", "The ruler does not compact its blocks.", .hidden = true, .inactive = true),
+    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false", "A corrupt block is always logged and skipped.", .hidden = true, .inactive = true),
+    F(I64, upload_concurrency, "shipper.upload-concurrency", "0", "Large files are always uploaded in parallel parts.", .inactive = true),
+    F(STR, request_log, "request.logging-config", "", "Requests are not logged.", .inactive = true),
+    F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.", .inactive = true),
 };
-static const struct command command = { .flags = flags, .flags_count = ARRAY_LEN(flags) };
+static const struct command command = {
+    .flags = flags,
+    .flags_count = ARRAY_LEN(flags),
+    .examples = "% --query=query:10902 --rule-file='rules/*.yml' --alertmanagers.url=http://alerts:9093",
+};
 
 struct ruler_stats {
     struct gauge reload_ok, reload_time;
     struct metric_vec *loaded;
 };
 static const struct metric_desc descs[] = {
-    METRIC(GAUGE, struct ruler_stats, reload_ok, "thanos_rule_config_last_reload_successful", "Whether the last configuration reload attempt was successful."),
-    METRIC(GAUGE, struct ruler_stats, reload_time, "thanos_rule_config_last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
-    METRIC_VEC(GAUGE, struct ruler_stats, loaded, "thanos_rule_loaded_rules", "How many rules a group has.", "file,group,strategy"),
+    METRIC(GAUGE, struct ruler_stats, reload_ok, "thanos_rule_config_last_reload_successful", "1 if the latest attempt to load the rule files succeeded, 0 if the previous rules are still in use."),
+    METRIC(GAUGE, struct ruler_stats, reload_time, "thanos_rule_config_last_reload_success_timestamp_seconds", "Unix time at which the active rule files were loaded."),
+    METRIC_VEC(GAUGE, struct ruler_stats, loaded, "thanos_rule_loaded_rules", "Recording and alerting rules in a group.", "file,group,strategy"),
 };
 
 struct rule_role {
@@ -500,6 +515,11 @@ static int run(const struct command_line *cl)
 }
 
 const struct role rule_role = {
-    .name = "rule", .help = "evaluates rules against queriers; alerts to Alertmanagers, series into its own store", .flags = &command,
-    .options_bytes = sizeof(struct rule_options_given), .run = run,
+    .name = "rule",
+    .help = "Evaluate recording and alerting rules through queriers.\n\n"
+            "The ruler sends alerts to Alertmanagers. It stores recorded series in its own TSDB or "
+            "sends them by remote write. It accepts the flags of \"thanos rule\".",
+    .flags = &command,
+    .options_bytes = sizeof(struct rule_options_given),
+    .run = run,
 };

@@ -38,43 +38,55 @@ struct sidecar_options {
 
 #define F(kind, field, name, fallback, help, ...) ROLE_FLAG(struct sidecar_options, kind, field, name, fallback, help, __VA_ARGS__)
 static const struct flag flags[] = {
-    ROLE_FLAGS(struct sidecar_options, common),
-    ROLE_GRPC_FLAGS(struct sidecar_options, grpc),
-    F(STR, url, "prometheus.url", "http://localhost:9090", "URL at which to reach Prometheus's API. For better performance use local network."),
-    F(GO_DURATION, ready_timeout_ns, "prometheus.ready_timeout", "10m", "Accepted for compatibility: Prometheus is waited for as long as it takes.", .inactive = true),
-    F(GO_DURATION, config_interval_ns, "prometheus.get_config_interval", "30s", "How often to get Prometheus config"),
-    F(GO_DURATION, config_timeout_ns, "prometheus.get_config_timeout", "30s", "Timeout for getting Prometheus config"),
-    F(STR, client_file, "prometheus.http-client-file", "", "Path to YAML file that says how Prometheus is reached: credentials, TLS, proxy.", .placeholder = "<file-path>"),
-    F(STR, client, "prometheus.http-client", "", "The same in YAML, in place of a file.", .placeholder = "<content>"),
-    F(STR, tsdb_path, "tsdb.path", "./data", "Data directory of TSDB."),
-    F(STR, reload_config, "reloader.config-file", "", "Config file watched by the reloader."),
-    F(STR, reload_output, "reloader.config-envsubst-file", "", "Output file for environment variable substituted config file."),
-    F(STRS, reload_rules, "reloader.rule-dir", NULL, "Rule directories for the reloader to refresh (repeated field)."),
-    F(GO_DURATION, reload_watch_ns, "reloader.watch-interval", "3m", "Controls how often reloader re-reads config and rules, beside when they change."),
-    F(GO_DURATION, reload_retry_ns, "reloader.retry-interval", "5s", "Controls how often reloader retries config reload in case of error."),
-    F(ENUM, reload_method, "reloader.method", "http", "Method used to reload the configuration.", .choices = "http,signal"),
-    F(STR, reload_process, "reloader.process-name", "prometheus", "Executable name used to match the process being reloaded when using the signal method."),
-    F(STR, request_log, "request.logging-config", "", "Accepted for compatibility.", .inactive = true),
-    F(STR, request_log_file, "request.logging-config-file", "", "Accepted for compatibility.", .inactive = true),
+    FLAGS_HEADING("Prometheus"),
+    F(STR, url, "prometheus.url", "http://localhost:9090", "Base URL of the Prometheus server that this sidecar accompanies.", .placeholder = "URL"),
+    F(GO_DURATION, config_interval_ns, "prometheus.get_config_interval", "30s", "How often to fetch the external labels from Prometheus. The request also serves as a health check."),
+    F(GO_DURATION, config_timeout_ns, "prometheus.get_config_timeout", "30s", "Deadline for fetching the external labels."),
+    F(STR, client_file, "prometheus.http-client-file", "", "YAML file with the credentials, TLS and proxy settings for requests to Prometheus.", .placeholder = "FILE"),
+    F(STR, client, "prometheus.http-client", "", "Inline form of --prometheus.http-client-file.", .placeholder = "YAML"),
+    F(STR, tsdb_path, "tsdb.path", "./data", "TSDB directory of Prometheus, from which blocks are uploaded.", .placeholder = "DIR"),
+    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Do not serve data from before this time. Give an RFC 3339 timestamp or an offset from now, such as -1d.", .placeholder = "TIME"),
+
+    FLAGS_HEADING("Reloading Prometheus"),
+    F(STR, reload_config, "reloader.config-file", "", "Reload Prometheus when this file changes.", .placeholder = "FILE"),
+    F(STR, reload_output, "reloader.config-envsubst-file", "", "Write a copy of --reloader.config-file here, with each $(NAME) replaced by that environment variable. Prometheus should load the copy.", .placeholder = "FILE"),
+    F(STRS, reload_rules, "reloader.rule-dir", NULL, "Reload Prometheus when a file in this directory changes. Repeatable.", .placeholder = "DIR"),
+    F(GO_DURATION, reload_watch_ns, "reloader.watch-interval", "3m", "How often to check the files in case a change notification was missed."),
+    F(GO_DURATION, reload_retry_ns, "reloader.retry-interval", "5s", "How long to wait before retrying a failed reload."),
+    F(ENUM, reload_method, "reloader.method", "http", "How to trigger a reload: \"http\" posts to /-/reload and \"signal\" sends SIGHUP.", .choices = "http,signal"),
+    F(STR, reload_process, "reloader.process-name", "prometheus", "Name of the process that receives SIGHUP with --reloader.method=signal."),
+
     ROLE_BUCKET_FLAGS(struct sidecar_options, bucket),
-    F(BOOL, upload_compacted, "shipper.upload-compacted", "false", "If true shipper will try to upload compacted blocks as well, but for those that the bucket has in smaller ones."),
-    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false", "Upload although Prometheus may compact blocks before they are in the bucket.", .hidden = true),
-    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false", "Go on with newer blocks when one cannot be uploaded.", .hidden = true),
-    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false", "Accepted for compatibility: it always does, and says so.", .hidden = true, .inactive = true),
-    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "the file to store shipper metadata in"),
-    F(I64, upload_concurrency, "shipper.upload-concurrency", "0", "Accepted for compatibility: large files go in parts, several at once.", .inactive = true),
-    F(ENUM, hash_func, "hash-func", "", "Specify which hash function to use when calculating the hashes of produced files.", .choices = ",SHA256"),
-    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Start of time range limit to serve: RFC 3339, or a duration relative to current time, such as -1d."),
+    F(BOOL, upload_compacted, "shipper.upload-compacted", "false", "Also upload blocks that Prometheus has compacted, unless they overlap blocks in the bucket."),
+    F(BOOL, ignore_block_size, "shipper.ignore-unequal-block-size", "false", "Upload even though Prometheus has local compaction enabled and may merge a block before it is uploaded.", .hidden = true),
+    F(BOOL, go_on, "shipper.allow-out-of-order-uploads", "false", "Continue with newer blocks when an upload fails.", .hidden = true),
+    F(STR, meta_file, "shipper.meta-file-name", "thanos.shipper.json", "Name of the file in the TSDB directory that lists the uploaded blocks."),
+    F(ENUM, hash_func, "hash-func", "", "Set to SHA256 to record a checksum of each uploaded file in meta.json.", .choices = ",SHA256"),
+
+    ROLE_GRPC_FLAGS(struct sidecar_options, grpc),
+
+    ROLE_FLAGS(struct sidecar_options, common),
+
+    /* The help lists inactive flags under a heading of their own. */
+    F(GO_DURATION, ready_timeout_ns, "prometheus.ready_timeout", "10m", "The sidecar waits for Prometheus indefinitely.", .inactive = true),
+    F(STR, request_log, "request.logging-config", "", "Requests are not logged.", .inactive = true),
+    F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.", .inactive = true),
+    F(BOOL, skip_corrupted, "shipper.skip-corrupted-blocks", "false", "A corrupt block is always logged and skipped.", .hidden = true, .inactive = true),
+    F(I64, upload_concurrency, "shipper.upload-concurrency", "0", "Large files are always uploaded in parallel parts.", .inactive = true),
 };
-static const struct command command = { .flags = flags, .flags_count = ARRAY_LEN(flags) };
+static const struct command command = {
+    .flags = flags,
+    .flags_count = ARRAY_LEN(flags),
+    .examples = "% --tsdb.path=/prometheus --objstore.config-file=bucket.yml",
+};
 
 struct sidecar_stats {
     struct gauge up, heard;
 };
 static const struct metric_desc descs[] = {
-    METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up", "Boolean indicator whether the sidecar can reach its Prometheus peer."),
+    METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up", "1 if Prometheus responded to the sidecar's latest health check, otherwise 0."),
     METRIC(GAUGE, struct sidecar_stats, heard, "thanos_sidecar_last_heartbeat_success_time_seconds",
-           "Timestamp of the last successful heartbeat in seconds."),
+           "Unix time at which Prometheus last responded to the sidecar's health check."),
 };
 
 struct sidecar {
@@ -186,10 +198,10 @@ static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
                        STR_ARG(delay), STR_ARG(own));
     if (!delay.n && !str_eq(shortest, longest) && !s->o->ignore_block_size)
         return err_set(err, ERR_INVALID,
-                       "found that TSDB Max time is %.*s and Min time is %.*s. Compaction needs to be disabled (storage.tsdb.min-block-duration = "
-                       "storage.tsdb.max-block-duration)", STR_ARG(longest), STR_ARG(shortest));
+                       "Prometheus may compact blocks before they are uploaded: its maximum block duration is %.*s and its "
+                       "minimum is %.*s. Compaction needs to be disabled by giving both flags the same value", STR_ARG(longest), STR_ARG(shortest));
     if (!str_eq(shortest, STR("2h")))
-        log_warn("found that TSDB block time is not 2h. Only 2h block time is recommended.", LOG_STR("block-time", shortest));
+        log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus; compaction is planned for such blocks", LOG_STR("block-time", shortest));
     return true;
 }
 
@@ -373,6 +385,12 @@ static int run(const struct command_line *cl)
 }
 
 const struct role sidecar_role = {
-    .name = "sidecar", .help = "beside a Prometheus: StoreAPI over what it has, its blocks into a bucket", .flags = &command,
-    .options_bytes = sizeof(struct sidecar_options), .run = run,
+    .name = "sidecar",
+    .help = "Upload a Prometheus server's blocks and serve its data.\n\n"
+            "The sidecar runs next to Prometheus. It serves the data of that server over the "
+            "StoreAPI, copies finished blocks to a bucket, and can reload Prometheus when its files "
+            "change. It accepts the flags of \"thanos sidecar\".",
+    .flags = &command,
+    .options_bytes = sizeof(struct sidecar_options),
+    .run = run,
 };

@@ -27,50 +27,61 @@ struct store_options_given {
 };
 
 #define F(kind, field, name, fallback, help, ...) ROLE_FLAG(struct store_options_given, kind, field, name, fallback, help, __VA_ARGS__)
+#define MAPPED "Block files are memory-mapped from --data-dir."
 static const struct flag flags[] = {
-    ROLE_FLAGS(struct store_options_given, common),
-    ROLE_GRPC_FLAGS(struct store_options_given, grpc),
     ROLE_BUCKET_FLAGS(struct store_options_given, bucket),
-    F(STR, data_dir, "data-dir", "./data", "Local data directory used for caching purposes (index-header, in-mem cache items and meta.jsons). If removed, no data will be lost, just store will have to rebuild the cache."),
-    F(GO_DURATION, sync_ns, "sync-block-duration", "15m", "Repeat interval for syncing the blocks between local and remote view."),
-    F(I64, sync_concurrency, "block-sync-concurrency", "20", "Accepted for compatibility: blocks are opened when they are asked for.", .inactive = true),
-    F(I64, meta_concurrency, "block-meta-fetch-concurrency", "32", "Number of block metadata files that are fetched at the same time."),
-    F(ENUM, discovery, "block-discovery-strategy", "concurrent", "Accepted for compatibility: one list of all objects is asked for.", .choices = "concurrent,recursive", .inactive = true),
-    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Start of time range limit to serve: RFC 3339, or a duration relative to current time, such as -1d."),
-    F(STR, max_time, "max-time", "9999-12-31T23:59:59Z", "End of time range limit to serve: RFC 3339, or a duration relative to current time, such as -1d."),
-    F(STR, relabel, "selector.relabel-config", "", "Relabeling rules that choose blocks by their external labels and __block_id."),
-    F(STR, relabel_file, "selector.relabel-config-file", "", "Path to a file with relabeling rules that choose blocks.", .placeholder = "<file-path>"),
-    F(PROM_DURATION, consistency_delay_ms, "consistency-delay", "0s", "Minimum age of all blocks before they are being read."),
-    F(PROM_DURATION, marks_delay_ms, "ignore-deletion-marks-delay", "24h", "Blocks that were marked for deletion longer ago are not served."),
-    F(I64, concurrency, "store.grpc.series-max-concurrency", "20", "Maximum number of concurrent calls."),
-    F(I64, touched_max, "store.grpc.touched-series-limit", "0", "The older name of --store.limits.request-series."),
-    F(I64, old_samples_max, "store.grpc.series-sample-limit", "0", "The older name of --store.limits.request-samples."),
-    F(BYTES, downloaded_max, "store.grpc.downloaded-bytes-limit", "0", "Accepted for compatibility.", .inactive = true),
-    F(BOOL, cached_headers, "cache-index-header", "true", "Accepted for compatibility: indexes are mapped files.", .inactive = true),
-    F(I64, matchers_max, "matcher-cache-size", "0", "Accepted for compatibility.", .inactive = true),
-    F(BYTES, index_cache_bytes, "index-cache-size", "250MB", "Accepted for compatibility: indexes are mapped files.", .inactive = true),
-    F(STR, index_cache, "index-cache.config", "", "Accepted for compatibility.", .inactive = true),
-    F(STR, index_cache_file, "index-cache.config-file", "", "Accepted for compatibility.", .inactive = true),
-    F(STR, caching_bucket, "store.caching-bucket.config", "", "Accepted for compatibility.", .inactive = true),
-    F(STR, caching_bucket_file, "store.caching-bucket.config-file", "", "Accepted for compatibility.", .inactive = true),
-    F(BYTES, chunk_pool_bytes, "chunk-pool-size", "2GB", "Accepted for compatibility: chunks are mapped files.", .inactive = true),
-    F(BOOL, lazy, "store.enable-index-header-lazy-reader", "false", "Accepted for compatibility: it always is.", .inactive = true),
-    F(GO_DURATION, lazy_idle_ns, "store.index-header-lazy-reader-idle-timeout", "5m", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(BOOL, lazy_postings, "store.enable-lazy-expanded-postings", "false", "Accepted for compatibility.", .inactive = true),
-    F(F64, key_ratio, "store.posting-group-max-key-series-ratio", "100", "Accepted for compatibility.", .inactive = true),
-    F(ENUM, lazy_strategy, "store.index-header-lazy-download-strategy", "eager", "Accepted for compatibility.", .choices = "eager,lazy", .inactive = true),
-    F(I64, posting_sampling, "store.index-header-posting-offsets-in-mem-sampling", "32", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(I64, batch, "debug.series-batch-size", "0", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(I64, chunk_bytes, "debug.estimated-max-chunk-size", "0", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(I64, series_bytes, "debug.estimated-max-series-size", "0", "Accepted for compatibility.", .hidden = true, .inactive = true),
-    F(STR, request_log, "request.logging-config", "", "Accepted for compatibility.", .inactive = true),
-    F(STR, request_log_file, "request.logging-config-file", "", "Accepted for compatibility.", .inactive = true),
-    F(BOOL, web_disabled, "web.disable", "false", "Accepted for compatibility: there is no block viewer.", .inactive = true),
-    F(STR, web_label, "bucket-web-label", "", "Accepted for compatibility: there is no block viewer.", .inactive = true),
-    F(BOOL, admin_disabled, "disable-admin-operations", "false", "Accepted for compatibility: there is no block viewer.", .inactive = true),
+    F(STR, data_dir, "data-dir", "./data", "Directory that caches indexes and chunks from the bucket. Its contents can be deleted while the gateway is stopped.", .placeholder = "DIR"),
+    F(GO_DURATION, sync_ns, "sync-block-duration", "15m", "How often to list the bucket for new and deleted blocks."),
+    F(I64, meta_concurrency, "block-meta-fetch-concurrency", "32", "Number of meta.json files to download in parallel."),
+
+    FLAGS_HEADING("Block selection"),
+    F(STR, min_time, "min-time", "0000-01-01T00:00:00Z", "Do not serve data from before this time. Give an RFC 3339 timestamp or an offset from now, such as -1d.", .placeholder = "TIME"),
+    F(STR, max_time, "max-time", "9999-12-31T23:59:59Z", "Do not serve data from after this time. Give an RFC 3339 timestamp or an offset from now, such as -1d.", .placeholder = "TIME"),
+    F(PROM_DURATION, consistency_delay_ms, "consistency-delay", "0s", "Ignore a new block until it is this old. Use it with buckets that are only eventually consistent."),
+    F(PROM_DURATION, marks_delay_ms, "ignore-deletion-marks-delay", "24h", "Stop serving a block this long after it gets a deletion mark. Keep it below the compactor's --delete-delay."),
+    F(STR, relabel_file, "selector.relabel-config-file", "", "YAML file of relabeling rules that keep or drop blocks by their external labels and __block_id.", .placeholder = "FILE"),
+    F(STR, relabel, "selector.relabel-config", "", "Inline form of --selector.relabel-config-file.", .placeholder = "YAML"),
+
+    ROLE_GRPC_FLAGS(struct store_options_given, grpc),
+    F(I64, concurrency, "store.grpc.series-max-concurrency", "20", "Number of StoreAPI requests that may be served at once. 0 selects 1024."),
+    F(I64, touched_max, "store.grpc.touched-series-limit", "0", "Older name of --store.limits.request-series."),
+    F(I64, old_samples_max, "store.grpc.series-sample-limit", "0", "Older name of --store.limits.request-samples."),
+
+    ROLE_FLAGS(struct store_options_given, common),
     ROLE_WEB_FLAGS(struct store_options_given, web),
+
+    /* The help lists inactive flags under a heading of their own. */
+    F(I64, sync_concurrency, "block-sync-concurrency", "20", "A block is opened when a query first needs it.", .inactive = true),
+    F(ENUM, discovery, "block-discovery-strategy", "concurrent", "The bucket is always read with one recursive listing.", .choices = "concurrent,recursive", .inactive = true),
+    F(BYTES, downloaded_max, "store.grpc.downloaded-bytes-limit", "0", "Use the --store.limits flags to bound a request.", .inactive = true),
+    F(BOOL, cached_headers, "cache-index-header", "true", MAPPED, .inactive = true),
+    F(I64, matchers_max, "matcher-cache-size", "0", "Matchers are not cached.", .inactive = true),
+    F(BYTES, index_cache_bytes, "index-cache-size", "250MB", MAPPED, .inactive = true),
+    F(STR, index_cache, "index-cache.config", "", MAPPED, .inactive = true),
+    F(STR, index_cache_file, "index-cache.config-file", "", MAPPED, .inactive = true),
+    F(STR, caching_bucket, "store.caching-bucket.config", "", MAPPED, .inactive = true),
+    F(STR, caching_bucket_file, "store.caching-bucket.config-file", "", MAPPED, .inactive = true),
+    F(BYTES, chunk_pool_bytes, "chunk-pool-size", "2GB", MAPPED, .inactive = true),
+    F(BOOL, lazy, "store.enable-index-header-lazy-reader", "false", "A block is opened when a query first needs it.", .inactive = true),
+    F(GO_DURATION, lazy_idle_ns, "store.index-header-lazy-reader-idle-timeout", "5m", MAPPED, .hidden = true, .inactive = true),
+    F(BOOL, lazy_postings, "store.enable-lazy-expanded-postings", "false", "Index lookups are not tunable.", .inactive = true),
+    F(F64, key_ratio, "store.posting-group-max-key-series-ratio", "100", "Index lookups are not tunable.", .inactive = true),
+    F(ENUM, lazy_strategy, "store.index-header-lazy-download-strategy", "eager", "A block is opened when a query first needs it.", .choices = "eager,lazy", .inactive = true),
+    F(I64, posting_sampling, "store.index-header-posting-offsets-in-mem-sampling", "32", "Index lookups are not tunable.", .hidden = true, .inactive = true),
+    F(I64, batch, "debug.series-batch-size", "0", "Index lookups are not tunable.", .hidden = true, .inactive = true),
+    F(I64, chunk_bytes, "debug.estimated-max-chunk-size", "0", MAPPED, .hidden = true, .inactive = true),
+    F(I64, series_bytes, "debug.estimated-max-series-size", "0", MAPPED, .hidden = true, .inactive = true),
+    F(STR, request_log, "request.logging-config", "", "Requests are not logged.", .inactive = true),
+    F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.", .inactive = true),
+    F(BOOL, web_disabled, "web.disable", "false", "There is no block viewer.", .inactive = true),
+    F(STR, web_label, "bucket-web-label", "", "There is no block viewer.", .inactive = true),
+    F(BOOL, admin_disabled, "disable-admin-operations", "false", "There is no block viewer.", .inactive = true),
 };
-static const struct command command = { .flags = flags, .flags_count = ARRAY_LEN(flags) };
+static const struct command command = {
+    .flags = flags,
+    .flags_count = ARRAY_LEN(flags),
+    .examples = "% --objstore.config-file=bucket.yml --data-dir=cache",
+};
 
 struct store_role {
     const struct store_options_given *o;
@@ -150,5 +161,11 @@ static int run(const struct command_line *cl)
 }
 
 const struct role store_role = {
-    .name = "store", .help = "serves the blocks of a bucket to queriers", .flags = &command, .options_bytes = sizeof(struct store_options_given), .run = run,
+    .name = "store",
+    .help = "Serve the blocks in a bucket to queriers.\n\n"
+            "The store gateway downloads the parts of a block that queries need and serves them "
+            "over the StoreAPI. It accepts the flags of \"thanos store\".",
+    .flags = &command,
+    .options_bytes = sizeof(struct store_options_given),
+    .run = run,
 };

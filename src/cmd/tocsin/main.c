@@ -22,9 +22,10 @@ static int usage_error(const struct err *err)
 }
 
 static const char essay[] =
-    "An alert cluster that is compatible with Alertmanager, with Prometheus's store built in.\n\n"
-    "The sections of the one configuration file decide what runs: those of alertmanager.yml the alert half, those of "
-    "prometheus.yml the Prometheus half. --config.check says what would run, and ends.\n";
+    "Highly available alerting server, compatible with Alertmanager and Prometheus.\n\n"
+    "The configuration file selects the components that run. The sections of alertmanager.yml start the Alertmanager "
+    "component, which groups, silences and delivers alerts. The sections of prometheus.yml start the Prometheus component, "
+    "which scrapes targets, stores samples and evaluates rules. One file may contain both.\n";
 
 /* Called by the name of a program that it stands in for, it has that one's defaults and says that one's version. */
 static const struct stand_in {
@@ -63,7 +64,7 @@ static int show_help(const struct command_line *cl)
 {
     struct buf out = { 0 }, about = { 0 };
     buf_c(&about, essay);
-    buf_c(&about, "\nThanos's roles are in this program, too, each with flags of its own:\n\n");
+    buf_c(&about, "\nThese subcommands replace Thanos components. Each has its own --help:\n\n");
     roles_write(&about);
     command_line_help(cl, "tocsin", about.p, &out);
     fwrite(out.p, 1, out.n, stdout);

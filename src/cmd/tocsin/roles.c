@@ -36,7 +36,7 @@ const struct role *role_find(struct arena *a, int argc, char **argv)
 void roles_write(struct buf *out)
 {
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        buf_printf(out, "  tocsin %-8s %s\n", roles[i]->name, roles[i]->help);
+        buf_printf(out, "  tocsin %-8s %.*s\n", roles[i]->name, STR_ARG(help_summary(roles[i]->help)));
 }
 
 void begin_log(const struct command_line *cl, struct str level_name, struct str format_name)

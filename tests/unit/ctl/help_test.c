@@ -13,13 +13,19 @@
 struct values {
     struct str output, file, text;
     struct str_list words, globs;
-    bool quiet, secret;
+    bool quiet, secret, sync;
+    int64_t old;
 };
 #define AT(field) .offset = offsetof(struct values, field)
 static const struct flag flags[] = {
     { .name = "output", .letter = 'o', .kind = FLAG_ENUM, AT(output), .fallback = "simple", .choices = "simple,json",
       .help = "How it is printed" },
+    FLAGS_HEADING("Storage"),
+    { .name = "old", .kind = FLAG_I64, AT(old), .fallback = "4", .inactive = true, .help = "Not needed" },
     { .name = "a.rather.long.name.of.a.flag", .kind = FLAG_STR, AT(file), .fallback = "x y", .help = "Something" },
+    { .name = "sync", .kind = FLAG_BOOL, AT(sync), .fallback = "true",
+      .help = "Wait for the disk after each write, however long that takes" },
+    FLAGS_HEADING("Only hidden flags"),
     { .name = "hidden", .kind = FLAG_BOOL, AT(secret), .hidden = true, .help = "Nobody sees this" },
 };
 static const struct flag show_flags[] = {
@@ -35,7 +41,7 @@ static const struct command thing_commands[] = {
     { .name = "show", .is_default = true, .flags = show_flags, .flags_count = 1, .args = words, .args_count = 1,
       .help = "Show things.\n\nA long sentence that has to be broken somewhere, because no terminal is as wide as it is long. End.\n\n"
               "    thing show --quiet\n      indented more\n\n.dots and \\backslashes" },
-    { .name = "load", .args = file_arg, .args_count = 1, .help = "Load one." },
+    { .name = "load", .args = file_arg, .args_count = 1, .help = "Load one.", .examples = "% thing load a\nls | xargs % thing load" },
 };
 static const struct command commands[] = {
     { .name = "thing", .help = "Things.", .commands = thing_commands, .commands_count = 2 },
@@ -102,27 +108,31 @@ static const char *page(void)
     return out.p;
 }
 
-static void the_page_of_the_program_is_kingpins(void **state)
+static void program_page_groups_flags_by_heading(void **state)
 {
     (void)state;
     assert_true(parse("--help"));
     assert_string_equal(page(),
-                        "usage: prog [<flags>] <command> [<args> ...]\n\n"
+                        "usage: prog [<flags>] <command>\n\n"
                         "A program.\n\n"
                         "It does things.\n\n"
-                        "Flags:\n"
-                        "  -h, --[no-]help      Show context-sensitive help (also try --help-long and\n"
-                        "                       --help-man).\n"
-                        "  -o, --output=simple  How it is printed\n"
-                        "      --a.rather.long.name.of.a.flag=\"x y\"  \n"
-                        "                       Something\n"
-                        "      --[no-]version   Show application version.\n\n"
                         "Commands:\n"
-                        "  help [<command>...]\n"
-                        "  thing\n"
-                        "    show* [<flags>] [<words>...]\n"
-                        "    load <file>\n"
-                        "  render --glob=GLOB --text=TEXT\n\n");
+                        "  thing                     Things.\n"
+                        "  render                    Render.\n\n"
+                        "Global flags:\n"
+                        "  -o, --output=simple|json  How it is printed (default: simple)\n\n"
+                        "Storage:\n"
+                        "  --a.rather.long.name.of.a.flag=STRING\n"
+                        "                            Something (default: x y)\n"
+                        "  --[no-]sync               Wait for the disk after each write, however long\n"
+                        "                            that takes (default: true)\n\n"
+                        "Accepted for compatibility, without effect:\n"
+                        "  --old=N                   Not needed\n\n"
+                        "Help and version:\n"
+                        "  -h, --help                Print the help for the program or a command.\n"
+                        "  --help-long               Print the help for the program and all its commands.\n"
+                        "  --help-man                Print the complete help as a man page.\n"
+                        "  --version                 Print the version and build details.\n");
 }
 
 static void help_of_a_command_is_asked_for_in_three_ways(void **state)
@@ -138,8 +148,22 @@ static void help_of_a_command_is_asked_for_in_three_ways(void **state)
             snprintf(first, sizeof first, "%s", text);
         assert_string_equal(text, first);
     }
-    assert_non_null(strstr(first, "usage: prog thing <command> [<args> ...]\n\nThings.\n"));
-    assert_non_null(strstr(first, "Commands:\n  thing\n    show* [<flags>] [<words>...]\n    load <file>\n"));
+    assert_non_null(strstr(first, "usage: prog thing [<flags>] [<command>]\n\nThings.\n"));
+    assert_non_null(strstr(first, "Commands:\n  show (default)            Show things.\n  load                      Load one.\n"));
+}
+
+static void examples_show_program_name(void **state)
+{
+    (void)state;
+    assert_true(parse("help thing load"));
+    assert_non_null(strstr(page(), "\nExamples:\n  prog thing load a\n  ls | xargs prog thing load\n"));
+}
+
+static void heading_is_not_parsed_as_flag(void **state)
+{
+    (void)state;
+    assert_false(parse("--=x"));
+    assert_string_equal(err.text, "unknown long flag '--'");
 }
 
 static void prose_is_wrapped_and_code_is_kept(void **state)
@@ -149,8 +173,8 @@ static void prose_is_wrapped_and_code_is_kept(void **state)
     const char *text = page();
     assert_non_null(strstr(text, "\n\nA long sentence that has to be broken somewhere, because no terminal is as wide\n"
                                  "as it is long. End.\n\n"));
-    assert_non_null(strstr(text, "\n  thing show --quiet\n    indented more\n\n.dots"));
-    assert_non_null(strstr(text, "Args:\n  [<words>]  What is meant\n"));
+    assert_non_null(strstr(text, "\n    thing show --quiet\n      indented more\n\n.dots"));
+    assert_non_null(strstr(text, "Arguments:\n  [<words>...]              What is meant\n"));
 }
 
 static void no_line_of_prose_is_wider_than_a_terminal(void **state)
@@ -160,7 +184,7 @@ static void no_line_of_prose_is_wider_than_a_terminal(void **state)
     struct str rest = str_c(page()), one;
     while (str_split(&rest, '\n', &one))
         assert_true(one.n <= 80);
-    assert_non_null(strstr(out.p, "\nthing show [<flags>] [<words>...]\n    Show things.\n"));
+    assert_non_null(strstr(out.p, "\nusage: prog thing show [<flags>] [<words>...]\n\nShow things.\n"));
     assert_null(strstr(out.p, "hidden"));
 }
 
@@ -172,9 +196,9 @@ static void the_manual_page_escapes_what_roff_would_take(void **state)
     assert_true(strncmp(text, ".TH prog 1 ", 11) == 0);
     assert_non_null(strstr(text, ".SH NAME\nprog \\- A program\n"));
     assert_non_null(strstr(text, "\n\\&.dots and \\ebackslashes\n"));
-    assert_non_null(strstr(text, ".nf\nthing show \\-\\-quiet\n  indented more\n.fi\n"));
-    assert_non_null(strstr(text, "\\fB\\-q, \\-\\-[no\\-]quiet\\fR\n"));
-    assert_non_null(strstr(text, ".SS \"render \\-\\-glob=GLOB \\-\\-text=TEXT\"\n"));
+    assert_non_null(strstr(text, ".nf\n    thing show \\-\\-quiet\n.fi\n"));
+    assert_non_null(strstr(text, "\\fB\\-q, \\-\\-quiet\\fR\n"));
+    assert_non_null(strstr(text, ".SS \"prog render \\-\\-glob=STRING \\-\\-text=STRING [<flags>]\"\n"));
 }
 
 static void a_group_without_a_default_wants_a_subcommand(void **state)
@@ -223,17 +247,19 @@ static void completion_offers_what_may_stand_there(void **state)
     assert_string_equal(offered(2, "-o", "", NULL), "simple\njson\n");
     assert_string_equal(offered(3, "thing", "--output", "j"), "simple\njson\n");
     assert_string_equal(offered(3, "thing", "show", "-"),
-                        "--quiet\n--output\n--a.rather.long.name.of.a.flag\n--help\n--version\n");
+                        "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
     assert_string_equal(offered(2, "thing", "--", NULL),
-                        "--quiet\n--output\n--a.rather.long.name.of.a.flag\n--help\n--version\n");
+                        "--quiet\n--output\n--old\n--a.rather.long.name.of.a.flag\n--sync\n--help\n--version\n");
     assert_string_equal(offered(2, "render", "", NULL), "");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(the_page_of_the_program_is_kingpins, setup, teardown),
+        cmocka_unit_test_setup_teardown(program_page_groups_flags_by_heading, setup, teardown),
         cmocka_unit_test_setup_teardown(help_of_a_command_is_asked_for_in_three_ways, setup, teardown),
+        cmocka_unit_test_setup_teardown(examples_show_program_name, setup, teardown),
+        cmocka_unit_test_setup_teardown(heading_is_not_parsed_as_flag, setup, teardown),
         cmocka_unit_test_setup_teardown(prose_is_wrapped_and_code_is_kept, setup, teardown),
         cmocka_unit_test_setup_teardown(no_line_of_prose_is_wider_than_a_terminal, setup, teardown),
         cmocka_unit_test_setup_teardown(the_manual_page_escapes_what_roff_would_take, setup, teardown),
