@@ -1,78 +1,126 @@
-# Alerts on tocsin's own health, for any Prometheus that scrapes it.
+# Alerts on the health of tocsin itself. Load them into a server that scrapes every replica with
+# job="tocsin". A cluster that is completely down cannot report that, so also evaluate them elsewhere.
 groups:
-- name: tocsin
+- name: tocsin-availability
   rules:
-  - alert: TocsinConfigInconsistent
-    expr: count by (job) (count_values by (job) ("config_hash", alertmanager_config_hash{job="tocsin"})) != 1
-    for: 20m
+  - alert: TocsinReplicaUnreachable
+    expr: up{job="tocsin"} == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} has not responded to scrapes for 10 minutes."
+      description: Check that the process is running, and read its log.
+
+  # One replica is enough to notify, so a majority does not matter. Losing the last spare does.
+  - alert: TocsinRedundancyLost
+    expr: sum by (job) (up{job="tocsin"}) < 2 and count by (job) (up{job="tocsin"}) >= 2
+    for: 5m
     labels: {severity: critical}
     annotations:
-      summary: Replicas of {{ $labels.job }} run different configurations.
-  - alert: TocsinFailedReload
-    expr: max_over_time(alertmanager_config_last_reload_successful{job="tocsin"}[5m]) == 0
+      summary: "{{ $labels.job }} has {{ $value }} reachable replica(s) left."
+      description: Notifications stop when no replica is running. Restore the failed replicas.
+
+  # One start keeps the expression true for 10 minutes, so only repeated starts last for 25.
+  # The range bridges the gaps during which the process is down.
+  - alert: TocsinRestartLoop
+    expr: time() - max_over_time(process_start_time_seconds{job="tocsin"}[10m]) < 600
+    for: 25m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.instance }} keeps restarting."
+      description: Look for a crash in its log, an out-of-memory kill, or a failing liveness probe.
+
+  # The right side counts only running replicas, so a stopped one does not cause this alert.
+  - alert: TocsinClusterSplit
+    expr: >-
+      alertmanager_cluster_members{job="tocsin"}
+      < on (job) group_left sum by (job) (alertmanager_cluster_enabled{job="tocsin"})
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} is connected to only part of the running cluster."
+      description: Expect duplicate notifications and missing silences. Check --cluster.peer and the gossip port, both TCP and UDP.
+
+- name: tocsin-configuration
+  rules:
+  - alert: TocsinConfigRejected
+    expr: >-
+      alertmanager_config_last_reload_successful{job="tocsin"} == 0
+      or prometheus_config_last_reload_successful{job="tocsin"} == 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.instance }} rejected its new configuration and still uses the previous one."
+      description: The replica would not survive a restart. Run tocsin --config.check to see the error.
+
+  - alert: TocsinConfigDrift
+    expr: >-
+      max by (job) (alertmanager_config_hash{job="tocsin"})
+      != min by (job) (alertmanager_config_hash{job="tocsin"})
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The replicas of {{ $labels.job }} have used different configurations for 30 minutes.
+      description: They may route the same alert differently. Finish the rollout, or reload the outdated replicas.
+
+- name: tocsin-delivery
+  rules:
+  # This counter rises only after the retries of a notification have ended.
+  - alert: TocsinNotificationsAbandoned
+    expr: >-
+      sum by (job, instance, integration, reason) (
+        increase(alertmanager_notifications_failed_total{job="tocsin"}[15m])
+      ) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} gave up on a {{ $labels.integration }} notification ({{ $labels.reason }})."
+      description: Its log names the receiver and the error. Use tocsinctl alert why to check whether a peer delivered it.
+
+  # Attempts are summed over the replicas, because any one of them can deliver for the cluster.
+  - alert: TocsinIntegrationDown
+    expr: >-
+      sum by (job, integration) (increase(alertmanager_notification_requests_failed_total{job="tocsin"}[10m]))
+      > 0.95 * sum by (job, integration) (increase(alertmanager_notification_requests_total{job="tocsin"}[10m]))
     for: 10m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.instance }} could not load its configuration; the old one runs on."
-  - alert: TocsinMembersInconsistent
-    expr: >-
-      max_over_time(alertmanager_cluster_members{job="tocsin"}[5m])
-      < on (job) group_left count by (job) (max_over_time(alertmanager_cluster_members{job="tocsin"}[5m]))
-    for: 15m
-    labels: {severity: critical}
-    annotations:
-      summary: "{{ $labels.instance }} does not see all replicas."
-  - alert: TocsinFailedToSend
-    expr: >-
-      rate(alertmanager_notifications_failed_total{job="tocsin"}[5m])
-      / ignoring (reason) group_left rate(alertmanager_notifications_total{job="tocsin"}[5m]) > 0.01
-    for: 5m
-    labels: {severity: warning}
-    annotations:
-      summary: "{{ $labels.instance }} fails to notify through {{ $labels.integration }} ({{ $labels.reason }})."
-  - alert: TocsinClusterFailedToSend
-    expr: >-
-      min by (job, integration) (
-        sum by (job, integration, instance) (rate(alertmanager_notifications_failed_total{job="tocsin"}[15m]))
-        / sum by (job, integration, instance) (rate(alertmanager_notifications_total{job="tocsin"}[15m]) > 0)
-      ) > 0.01
-    for: 5m
-    labels: {severity: critical}
-    annotations:
-      summary: Every replica of {{ $labels.job }} fails to notify through {{ $labels.integration }}.
-  - alert: TocsinClusterDown
-    expr: count by (job) (avg_over_time(up{job="tocsin"}[5m]) < 0.5) / count by (job) (up{job="tocsin"}) >= 0.5
-    for: 5m
-    labels: {severity: critical}
-    annotations:
-      summary: Half of the replicas of {{ $labels.job }} or more are down.
-  - alert: TocsinCrashlooping
-    expr: changes(process_start_time_seconds{job="tocsin"}[10m]) > 4
-    for: 5m
-    labels: {severity: critical}
-    annotations:
-      summary: "{{ $labels.instance }} starts again and again."
+      summary: Almost every {{ $labels.integration }} delivery attempt of {{ $labels.job }} fails.
+      description: Check the credentials and the service. Route this alert through a different integration.
+
+- name: tocsin-resources
+  rules:
   - alert: TocsinJournalStalled
-    expr: tocsin_journal_stalled_seconds{job="tocsin"} > 1 or rate(tocsin_journal_failures_total{job="tocsin"}[5m]) > 0
+    expr: >-
+      tocsin_journal_stalled_seconds{job="tocsin"} > 1
+      or rate(tocsin_journal_failures_total{job="tocsin"}[5m]) > 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: The disk of {{ $labels.instance }} does not take the journal; acknowledgements are late or refused.
+      summary: Journal writes on {{ $labels.instance }} are slow or failing.
+      description: Changes to silences are delayed or rejected. Check the disk that holds --storage.path.
+
   - alert: TocsinLoopLag
     expr: histogram_quantile(0.99, rate(tocsin_loop_lag_seconds_bucket{job="tocsin"}[5m])) > 0.1
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: The {{ $labels.loop }} thread of {{ $labels.instance }} is late by more than 100 ms.
-  - alert: TocsinCompactorNeedsPeople
+      summary: The {{ $labels.loop }} thread of {{ $labels.instance }} delays events by more than 100 ms.
+      description: Timers and gossip probes run late. Check for CPU throttling and swapping.
+
+- name: tocsin-object-storage
+  rules:
+  - alert: TocsinCompactorHalted
     expr: thanos_compact_halted == 1
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} has set blocks aside that overlap or cannot be read; its log says which."
+      summary: "{{ $labels.instance }} has stopped compacting blocks that overlap or are unreadable."
+      description: Its log names the blocks. Use tocsinctl bucket mark to exclude or delete them.
+
   - alert: TocsinBlocksNotShipped
     expr: tocsin_shipper_blocks_waiting > 0
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} cannot upload {{ $value }} blocks, and keeps them; its disk fills."
+      summary: "{{ $labels.instance }} has {{ $value }} block(s) waiting for upload."
+      description: Blocks stay on the local disk until they are uploaded. Check the bucket and its credentials.

@@ -1,114 +1,238 @@
-# promtool test rules tests.yml: each alert comes when it should, and a healthy cluster has none.
+# Run with: tocsinctl test rules tests.yml
+#
+# Each alert is checked twice: at a time when a harmless condition must not fire it, and at a time
+# when it must fire. Series have one sample per minute.
 rule_files: [alerts.yml, rules.yml]
 evaluation_interval: 1m
 tests:
-- name: a healthy cluster
+- name: a short outage is ignored, a long one fires
   interval: 1m
   input_series:
-  - {series: 'up{job="tocsin", instance="a"}', values: '1x60'}
-  - {series: 'up{job="tocsin", instance="b"}', values: '1x60'}
-  - {series: 'alertmanager_config_hash{job="tocsin", instance="a"}', values: '7x60'}
-  - {series: 'alertmanager_config_hash{job="tocsin", instance="b"}', values: '7x60'}
-  - {series: 'alertmanager_config_last_reload_successful{job="tocsin", instance="a"}', values: '1x60'}
-  - {series: 'alertmanager_cluster_members{job="tocsin", instance="a"}', values: '2x60'}
-  - {series: 'alertmanager_cluster_members{job="tocsin", instance="b"}', values: '2x60'}
-  - {series: 'alertmanager_notifications_total{job="tocsin", instance="a", integration="webhook"}', values: '0+60x60'}
-  - {series: 'alertmanager_notifications_failed_total{job="tocsin", instance="a", integration="webhook", reason="other"}', values: '0x60'}
-  - {series: 'tocsin_journal_stalled_seconds{job="tocsin", instance="a"}', values: '0x60'}
-  - {series: 'tocsin_journal_failures_total{job="tocsin", instance="a"}', values: '0x60'}
-  - {series: 'process_start_time_seconds{job="tocsin", instance="a"}', values: '1000x60'}
-  - {series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="0.01"}', values: '0+60x60'}
-  - {series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="+Inf"}', values: '0+60x60'}
-  - {series: 'thanos_compact_halted{job="compact", instance="c"}', values: '0x60'}
-  - {series: 'tocsin_shipper_blocks_waiting{job="tocsin", instance="a"}', values: '0x20 1 0x39'}
+  - series: 'up{job="tocsin", instance="a"}'
+    values: '1x4 0x7 1x16 0x30'
   alert_rule_test:
-  - {eval_time: 50m, alertname: TocsinCompactorNeedsPeople}
-  - {eval_time: 50m, alertname: TocsinBlocksNotShipped}
-  - {eval_time: 50m, alertname: TocsinConfigInconsistent}
-  - {eval_time: 50m, alertname: TocsinFailedReload}
-  - {eval_time: 50m, alertname: TocsinMembersInconsistent}
-  - {eval_time: 50m, alertname: TocsinFailedToSend}
-  - {eval_time: 50m, alertname: TocsinClusterFailedToSend}
-  - {eval_time: 50m, alertname: TocsinClusterDown}
-  - {eval_time: 50m, alertname: TocsinCrashlooping}
-  - {eval_time: 50m, alertname: TocsinJournalStalled}
-  - {eval_time: 50m, alertname: TocsinLoopLag}
-  promql_expr_test:
-  - expr: job_integration:alertmanager_notifications:rate5m
-    eval_time: 50m
-    exp_samples: [{labels: 'job_integration:alertmanager_notifications:rate5m{integration="webhook", job="tocsin"}', value: 1}]
-- name: an ill one
-  interval: 1m
-  input_series:
-  - {series: 'up{job="tocsin", instance="a"}', values: '1x60'}
-  - {series: 'up{job="tocsin", instance="b"}', values: '0x60'}
-  - {series: 'alertmanager_config_hash{job="tocsin", instance="a"}', values: '7x60'}
-  - {series: 'alertmanager_config_hash{job="tocsin", instance="b"}', values: '8x60'}
-  - {series: 'alertmanager_config_last_reload_successful{job="tocsin", instance="a"}', values: '0x60'}
-  - {series: 'alertmanager_cluster_members{job="tocsin", instance="a"}', values: '1x60'}
-  - {series: 'alertmanager_cluster_members{job="tocsin", instance="b"}', values: '2x60'}
-  - {series: 'alertmanager_notifications_total{job="tocsin", instance="a", integration="webhook"}', values: '0+60x60'}
-  - {series: 'alertmanager_notifications_failed_total{job="tocsin", instance="a", integration="webhook", reason="serverError"}', values: '0+30x60'}
-  - {series: 'tocsin_journal_stalled_seconds{job="tocsin", instance="a"}', values: '5x60'}
-  - {series: 'process_start_time_seconds{job="tocsin", instance="a"}', values: '1000+60x60'}
-  - {series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="0.01"}', values: '0x60'}
-  - {series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="1"}', values: '0+60x60'}
-  - {series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="+Inf"}', values: '0+60x60'}
-  - {series: 'thanos_compact_halted{job="compact", instance="c"}', values: '1x60'}
-  - {series: 'tocsin_shipper_blocks_waiting{job="tocsin", instance="a"}', values: '2x60'}
-  alert_rule_test:
-  - eval_time: 50m
-    alertname: TocsinCompactorNeedsPeople
-    exp_alerts:
-    - exp_labels: {severity: warning, job: compact, instance: c}
-      exp_annotations: {summary: c has set blocks aside that overlap or cannot be read; its log says which.}
-  - eval_time: 50m
-    alertname: TocsinBlocksNotShipped
+  - {eval_time: 12m, alertname: TocsinReplicaUnreachable}
+  - eval_time: 45m
+    alertname: TocsinReplicaUnreachable
     exp_alerts:
     - exp_labels: {severity: warning, job: tocsin, instance: a}
-      exp_annotations: {summary: "a cannot upload 2 blocks, and keeps them; its disk fills."}
-  - eval_time: 50m
-    alertname: TocsinConfigInconsistent
+      exp_annotations:
+        summary: a has not responded to scrapes for 10 minutes.
+        description: Check that the process is running, and read its log.
+
+- name: two of three replicas are enough, one is not
+  interval: 1m
+  input_series:
+  - series: 'up{job="tocsin", instance="a"}'
+    values: '1x60'
+  - series: 'up{job="tocsin", instance="b"}'
+    values: '1x29 0x30'
+  - series: 'up{job="tocsin", instance="c"}'
+    values: '0x60'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinRedundancyLost}
+  - eval_time: 40m
+    alertname: TocsinRedundancyLost
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin}
-      exp_annotations: {summary: Replicas of tocsin run different configurations.}
-  - eval_time: 50m
-    alertname: TocsinFailedReload
+      exp_annotations:
+        summary: tocsin has 1 reachable replica(s) left.
+        description: Notifications stop when no replica is running. Restore the failed replicas.
+
+- name: one start is ignored, a start every five minutes fires despite gaps
+  interval: 1m
+  input_series:
+  - series: 'process_start_time_seconds{job="tocsin", instance="a"}'
+    values: '0x29 1800 stale _x3 2100 stale _x3 2400 stale _x3 2700 stale _x3 3000 stale _x3 3300 stale _x3 3600 stale _x3'
+  alert_rule_test:
+  - {eval_time: 9m, alertname: TocsinRestartLoop}
+  - eval_time: 60m
+    alertname: TocsinRestartLoop
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin, instance: a}
-      exp_annotations: {summary: a could not load its configuration; the old one runs on.}
-  - eval_time: 50m
-    alertname: TocsinMembersInconsistent
+      exp_annotations:
+        summary: a keeps restarting.
+        description: Look for a crash in its log, an out-of-memory kill, or a failing liveness probe.
+
+- name: a stopped replica is no split, an isolated one is
+  interval: 1m
+  input_series:
+  - series: 'alertmanager_cluster_enabled{job="tocsin", instance="a"}'
+    values: '1x60'
+  - series: 'alertmanager_cluster_enabled{job="tocsin", instance="b"}'
+    values: '1x60'
+  - series: 'alertmanager_cluster_enabled{job="tocsin", instance="c"}'
+    values: '1x4 stale'
+  - series: 'alertmanager_cluster_members{job="tocsin", instance="a"}'
+    values: '3x4 2x24 1x30'
+  - series: 'alertmanager_cluster_members{job="tocsin", instance="b"}'
+    values: '3x4 2x55'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinClusterSplit}
+  - eval_time: 45m
+    alertname: TocsinClusterSplit
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin, instance: a}
+      exp_annotations:
+        summary: a is connected to only part of the running cluster.
+        description: Expect duplicate notifications and missing silences. Check --cluster.peer and the gossip port, both TCP and UDP.
+
+- name: a rejected reload fires once per replica, whichever components run
+  interval: 1m
+  input_series:
+  - series: 'alertmanager_config_last_reload_successful{job="tocsin", instance="a"}'
+    values: '1x29 0x30'
+  - series: 'prometheus_config_last_reload_successful{job="tocsin", instance="a"}'
+    values: '1x29 0x30'
+  - series: 'prometheus_config_last_reload_successful{job="tocsin", instance="b"}'
+    values: '1x29 0x30'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinConfigRejected}
+  - eval_time: 40m
+    alertname: TocsinConfigRejected
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin, instance: a}
-      exp_annotations: {summary: a does not see all replicas.}
-  - eval_time: 50m
-    alertname: TocsinFailedToSend
+      exp_annotations:
+        summary: a rejected its new configuration and still uses the previous one.
+        description: The replica would not survive a restart. Run tocsin --config.check to see the error.
+    - exp_labels: {severity: critical, job: tocsin, instance: b}
+      exp_annotations:
+        summary: b rejected its new configuration and still uses the previous one.
+        description: The replica would not survive a restart. Run tocsin --config.check to see the error.
+
+- name: a rollout is ignored, a lasting difference fires
+  interval: 1m
+  input_series:
+  - series: 'alertmanager_config_hash{job="tocsin", instance="a"}'
+    values: '7x4 8x24 9x40'
+  - series: 'alertmanager_config_hash{job="tocsin", instance="b"}'
+    values: '7x24 8x45'
+  alert_rule_test:
+  - {eval_time: 24m, alertname: TocsinConfigDrift}
+  - eval_time: 65m
+    alertname: TocsinConfigDrift
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin}
+      exp_annotations:
+        summary: The replicas of tocsin have used different configurations for 30 minutes.
+        description: They may route the same alert differently. Finish the rollout, or reload the outdated replicas.
+
+- name: a single abandoned notification fires for a while
+  interval: 1m
+  input_series:
+  - series: 'alertmanager_notifications_failed_total{job="tocsin", instance="a", integration="webhook", reason="serverError"}'
+    values: '0x9 1x50'
+  alert_rule_test:
+  - {eval_time: 30m, alertname: TocsinNotificationsAbandoned}
+  - eval_time: 12m
+    alertname: TocsinNotificationsAbandoned
     exp_alerts:
     - exp_labels: {severity: warning, job: tocsin, instance: a, integration: webhook, reason: serverError}
-      exp_annotations: {summary: a fails to notify through webhook (serverError).}
-  - eval_time: 50m
-    alertname: TocsinClusterFailedToSend
+      exp_annotations:
+        summary: a gave up on a webhook notification (serverError).
+        description: Its log names the receiver and the error. Use tocsinctl alert why to check whether a peer delivered it.
+
+- name: one replica that delivers is enough
+  interval: 1m
+  input_series:
+  - series: 'alertmanager_notification_requests_total{job="tocsin", instance="a", integration="webhook"}'
+    values: '0+6x60'
+  - series: 'alertmanager_notification_requests_failed_total{job="tocsin", instance="a", integration="webhook"}'
+    values: '0+6x60'
+  - series: 'alertmanager_notification_requests_total{job="tocsin", instance="b", integration="webhook"}'
+    values: '0+1x60'
+  - series: 'alertmanager_notification_requests_failed_total{job="tocsin", instance="b", integration="webhook"}'
+    values: '0x29 1+1x30'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinIntegrationDown}
+  - eval_time: 55m
+    alertname: TocsinIntegrationDown
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin, integration: webhook}
-      exp_annotations: {summary: Every replica of tocsin fails to notify through webhook.}
-  - eval_time: 50m
-    alertname: TocsinClusterDown
-    exp_alerts:
-    - exp_labels: {severity: critical, job: tocsin}
-      exp_annotations: {summary: Half of the replicas of tocsin or more are down.}
-  - eval_time: 50m
-    alertname: TocsinCrashlooping
-    exp_alerts:
-    - exp_labels: {severity: critical, job: tocsin, instance: a}
-      exp_annotations: {summary: a starts again and again.}
-  - eval_time: 50m
+      exp_annotations:
+        summary: Almost every webhook delivery attempt of tocsin fails.
+        description: Check the credentials and the service. Route this alert through a different integration.
+
+- name: both hanging and failing journal writes fire
+  interval: 1m
+  input_series:
+  - series: 'tocsin_journal_stalled_seconds{job="tocsin", instance="a"}'
+    values: '0.2x29 5x30'
+  - series: 'tocsin_journal_failures_total{job="tocsin", instance="b"}'
+    values: '3x29 4+1x30'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinJournalStalled}
+  - eval_time: 40m
     alertname: TocsinJournalStalled
     exp_alerts:
     - exp_labels: {severity: critical, job: tocsin, instance: a}
-      exp_annotations: {summary: The disk of a does not take the journal; acknowledgements are late or refused.}
-  - eval_time: 50m
+      exp_annotations:
+        summary: Journal writes on a are slow or failing.
+        description: Changes to silences are delayed or rejected. Check the disk that holds --storage.path.
+    - exp_labels: {severity: critical, job: tocsin, instance: b}
+      exp_annotations:
+        summary: Journal writes on b are slow or failing.
+        description: Changes to silences are delayed or rejected. Check the disk that holds --storage.path.
+
+- name: slow loop iterations fire
+  interval: 1m
+  input_series:
+  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="0.01"}'
+    values: '0+60x30 1800x29'
+  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="1"}'
+    values: '0+60x60'
+  - series: 'tocsin_loop_lag_seconds_bucket{job="tocsin", instance="a", loop="mesh", le="+Inf"}'
+    values: '0+60x60'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinLoopLag}
+  - eval_time: 45m
     alertname: TocsinLoopLag
     exp_alerts:
     - exp_labels: {severity: warning, job: tocsin, instance: a, loop: mesh}
-      exp_annotations: {summary: The mesh thread of a is late by more than 100 ms.}
+      exp_annotations:
+        summary: The mesh thread of a delays events by more than 100 ms.
+        description: Timers and gossip probes run late. Check for CPU throttling and swapping.
+
+- name: a quarantined group fires
+  interval: 1m
+  input_series:
+  - series: 'thanos_compact_halted{job="tocsin", instance="c"}'
+    values: '0x29 1x30'
+  alert_rule_test:
+  - {eval_time: 25m, alertname: TocsinCompactorHalted}
+  - eval_time: 40m
+    alertname: TocsinCompactorHalted
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin, instance: c}
+      exp_annotations:
+        summary: c has stopped compacting blocks that overlap or are unreadable.
+        description: Its log names the blocks. Use tocsinctl bucket mark to exclude or delete them.
+
+- name: an upload in progress is ignored, a backlog fires
+  interval: 1m
+  input_series:
+  - series: 'tocsin_shipper_blocks_waiting{job="tocsin", instance="a"}'
+    values: '0x4 1x5 0x8 2x40'
+  alert_rule_test:
+  - {eval_time: 10m, alertname: TocsinBlocksNotShipped}
+  - eval_time: 55m
+    alertname: TocsinBlocksNotShipped
+    exp_alerts:
+    - exp_labels: {severity: warning, job: tocsin, instance: a}
+      exp_annotations:
+        summary: a has 2 block(s) waiting for upload.
+        description: Blocks stay on the local disk until they are uploaded. Check the bucket and its credentials.
+
+- name: the notification rate is summed over the replicas
+  interval: 1m
+  input_series:
+  - series: 'alertmanager_notifications_total{job="tocsin", instance="a", integration="webhook"}'
+    values: '0+60x20'
+  - series: 'alertmanager_notifications_total{job="tocsin", instance="b", integration="webhook"}'
+    values: '0+120x20'
+  promql_expr_test:
+  - expr: job_integration:alertmanager_notifications:rate5m
+    eval_time: 15m
+    exp_samples:
+    - labels: 'job_integration:alertmanager_notifications:rate5m{integration="webhook", job="tocsin"}'
+      value: 3
