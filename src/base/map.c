@@ -118,7 +118,8 @@ struct str map_key_at(const struct map *m, size_t cursor)
 
 /* map64 */
 
-/* Keys are often sequential numbers or hashes with structure in their low bits; this spreads both. */
+/* Keys are often sequential numbers or hashes with structure in their low bits; this spreads both. The multiplier
+ * is 2^64 divided by the golden ratio, as in Knuth's Fibonacci hashing. */
 static uint64_t spread(uint64_t key)
 {
     key ^= key >> 32;

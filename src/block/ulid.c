@@ -1,4 +1,5 @@
-/* ULIDs: 10 characters of time, 16 of chance, most significant first. */
+/* ULIDs as specified at https://github.com/ulid/spec: 10 characters of timestamp and 16 random characters in
+ * Crockford's base 32, most significant first. */
 #include "block/ulid.h"
 
 #include "crypto/ids.h"

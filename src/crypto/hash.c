@@ -124,6 +124,7 @@ uint64_t xxh64_value(const struct xxh64_stream *x)
     return XXH64_digest((const void *)x->state);
 }
 
+/* The 64-bit FNV-1a hash by Glenn Fowler, Landon Curt Noll and Kiem-Phong Vo. */
 uint64_t fnv1a64_add(uint64_t h, struct str in)
 {
     for (size_t i = 0; i < in.n; i++)

@@ -1,4 +1,4 @@
-/* UUIDs and ULIDs as text. */
+/* Text forms of random UUIDs (RFC 4122, version 4) and of ULIDs (https://github.com/ulid/spec). */
 #include "crypto/ids.h"
 
 void uuid_v4_text(const uint8_t random[16], char out[UUID_TEXT_BYTES + 1])

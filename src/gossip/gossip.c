@@ -1,6 +1,9 @@
 /* Life cycle of a mesh, its events and timers. The rules are in the files beside (gossip_int.h lists them); here an
  * event finds its rule, and then everything that is due at this instant runs.
  *
+ * Membership follows SWIM (Das, Gupta and Motivala, 2002) with the Lifeguard extensions (Dadgar, Phillips and Currey,
+ * 2018). The wire format is that of HashiCorp's memberlist.
+ *
  * G1  now never goes back. A step runs the timers that are due before it returns, so a deadline in the past exists only
  *     until the next step.
  * G2  Before GOSSIP_START nothing but a keyring is taken; effects are empty.

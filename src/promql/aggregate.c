@@ -14,7 +14,7 @@ struct group {
     struct labels labels;
     bool drop_name;
     uint8_t *kind; /* bits: 1 floats seen, 2 histograms seen */
-    double *a, *b, *n; /* by operation: sum and compensation, mean and M2, value, count */
+    double *a, *b, *n; /* by operation: sum and compensation, mean and M2 of Welford's algorithm (1962), value, count */
     struct average *avg;
     struct histogram_total **totals;
     struct vector members; /* quantile: its columns */

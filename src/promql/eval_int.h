@@ -309,6 +309,7 @@ static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, 
 
 /* ---- arithmetic (math.c) ---- */
 
+/* A compensated sum after Kahan (1965), with Neumaier's improvement (1974). c holds the rounding error of sum. */
 struct kahan {
     double sum, c;
 };

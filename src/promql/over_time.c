@@ -209,6 +209,7 @@ static bool ts_last_eval(struct range_call *c, const struct window *w, struct po
 
 /* ---- spread ---- */
 
+/* Returns the population variance of the window's floats by Welford's online algorithm (1962), with compensated sums. */
 static double variance(const struct window *w)
 {
     struct kahan mean = { 0, 0 }, aux = { 0, 0 };
@@ -351,6 +352,7 @@ static bool predict_eval(struct range_call *c, const struct window *w, struct po
     return give(out, slope * c->params[1][c->step] + intercept);
 }
 
+/* Double exponential smoothing by Holt's linear trend method (1957). */
 static bool smoothing_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     double sf = c->params[1][c->step], tf = c->params[2][c->step];

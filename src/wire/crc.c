@@ -1,5 +1,7 @@
 /* Checksums. CRC-32C runs on the SSE4.2 instruction where the CPU has it (asked once a process, by the loader's cpu
- * model), else on slicing by eight with tables that are computed at first use. */
+ * model), else on slicing by eight with tables that are computed at first use.
+ *
+ * The polynomial is from Castagnoli, Braeuer and Herrmann (1993), and slicing by eight from Kounavis and Berry (2005). */
 #include "wire/crc.h"
 
 #include "base/bytes.h"

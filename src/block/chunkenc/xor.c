@@ -1,4 +1,5 @@
-/* XOR chunks, bit for bit as upstream writes them.
+/* XOR chunks, in the format that Prometheus reads and writes. The encoding is that of Pelkonen et al., "Gorilla: A Fast,
+ * Scalable, In-Memory Time Series Database" (VLDB 2015), with Prometheus's bit widths for millisecond timestamps.
  *
  * X1  Timestamps: t0 as varint, then t1-t0 as uvarint, then deltas of deltas in classes of 0, 14, 17, 20, 64 bits.
  * X2  A value equal to the one before is one bit; else the XOR's meaningful bits, in the window in force if they fit it.
