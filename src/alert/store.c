@@ -66,13 +66,13 @@ struct alert_store {
 };
 
 const struct metric_desc alert_metrics[] = {
-    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit", "Current limit on number of alerts per alertname."),
-    METRIC(COUNTER, struct alert_stats, limited, "alertmanager_alerts_limited_total", "Total number of alerts that were dropped due to per alert name limit."),
+    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit", "Value of --alerts.per-alertname-limit; 0 means unlimited."),
+    METRIC(COUNTER, struct alert_stats, limited, "alertmanager_alerts_limited_total", "Alerts discarded because their alertname had reached --alerts.per-alertname-limit."),
 };
 const size_t alert_metrics_count = ARRAY_LEN(alert_metrics);
 const struct metric_desc alert_metrics_named[] = {
-    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit", "Current limit on number of alerts per alertname."),
-    METRIC_VEC(COUNTER, struct alert_stats, limited_named, "alertmanager_alerts_limited_total", "Total number of alerts that were dropped due to per alert name limit.", "alertname"),
+    METRIC(GAUGE, struct alert_stats, limit, "alertmanager_alerts_per_alert_limit", "Value of --alerts.per-alertname-limit; 0 means unlimited."),
+    METRIC_VEC(COUNTER, struct alert_stats, limited_named, "alertmanager_alerts_limited_total", "Alerts discarded because their alertname had reached --alerts.per-alertname-limit.", "alertname"),
 };
 const size_t alert_metrics_named_count = ARRAY_LEN(alert_metrics_named);
 

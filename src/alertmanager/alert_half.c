@@ -34,20 +34,19 @@ struct alert_half {
 
 static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct alert_half_stats, build_info, "alertmanager_build_info",
-           "A metric with a constant '1' value labeled by version, revision, branch, goversion from which alertmanager was "
-           "built, and the goos and goarch for the build.",
+           "Always 1. The labels give the Alertmanager release that tocsin is compatible with and tocsin's own revision.",
            "branch=HEAD,goarch=" VERSION_ARCH ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_ALERTMANAGER),
     METRIC(GAUGE, struct alert_half_stats, reload_ok, "alertmanager_config_last_reload_successful",
-           "Whether the last configuration reload attempt was successful."),
+           "1 if the latest attempt to load the configuration succeeded, 0 if the previous configuration is still in use."),
     METRIC(GAUGE, struct alert_half_stats, reload_time, "alertmanager_config_last_reload_success_timestamp_seconds",
-           "Timestamp of the last successful configuration reload."),
+           "Unix time at which the active configuration was loaded."),
     METRIC(GAUGE, struct alert_half_stats, config_hash, "alertmanager_config_hash",
-           "Hash of the currently loaded alertmanager configuration. Note that this is not a cryptographically strong hash."),
+           "Checksum of the active configuration file. Replicas with identical files report the same value."),
 };
 /* With clustering the mesh has this one. */
 static const struct metric_desc alone_metrics[] = {
     METRIC(GAUGE, struct alert_half_stats, cluster_enabled, "alertmanager_cluster_enabled",
-           "Indicates whether the clustering is enabled or not."),
+           "1 if this process gossips with peers, 0 if --cluster.listen-address is empty."),
 };
 
 /* ---- configuration ---- */

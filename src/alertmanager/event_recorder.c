@@ -67,17 +67,17 @@ struct event_recorder {
 
 static const struct metric_desc metrics[] = {
     METRIC_VEC(COUNTER, struct recorder_stats, recorded, "alertmanager_events_recorded_total",
-               "The total number of events recorded by the event recorder.", "event_type,output,result"),
+               "Events handed to an event recorder output, by result.", "event_type,output,result"),
     METRIC_VEC(COUNTER, struct recorder_stats, bytes, "alertmanager_event_recorder_bytes_written_total",
-               "The total number of bytes written to the event recorder.", "event_type,output"),
+               "Bytes of encoded events that an event recorder output accepted.", "event_type,output"),
     METRIC_VEC(COUNTER, struct recorder_stats, dropped, "alertmanager_events_dropped_total",
-               "The total number of events dropped due to a full queue.", "event_type"),
+               "Events lost because the event recorder's queue had no room.", "event_type"),
     METRIC_VEC(COUNTER, struct recorder_stats, output_drops, "alertmanager_event_output_drops_total",
-               "The total number of events dropped by an output due to a full local buffer.", "output"),
+               "Events lost because the buffer of one output had no room.", "output"),
     METRIC_VEC(COUNTER, struct recorder_stats, kafka_errors, "alertmanager_event_kafka_produce_errors_total",
-               "The total number of Kafka produce attempts that failed.", "output,error_type"),
+               "Events that could not be delivered to Kafka, by kind of error.", "output,error_type"),
     METRIC(GAUGE, struct recorder_stats, queue_length, "alertmanager_event_recorder_queue_length",
-           "Current number of events waiting in the event recorder write queue."),
+           "Events that the event recorder has yet to pass to its outputs."),
 };
 
 /* ---- webhooks ---- */

@@ -11,11 +11,11 @@
 
 const struct metric_desc api_metrics[] = {
     METRIC(COUNTER, struct api_stats, received_firing, "alertmanager_alerts_received_total",
-           "The total number of received alerts.", "status=firing,version=v2"),
+           "Alerts posted to the API, by whether they were firing or resolved.", "status=firing,version=v2"),
     METRIC(COUNTER, struct api_stats, received_resolved, "alertmanager_alerts_received_total",
-           "The total number of received alerts.", "status=resolved,version=v2"),
+           "Alerts posted to the API, by whether they were firing or resolved.", "status=resolved,version=v2"),
     METRIC(COUNTER, struct api_stats, invalid, "alertmanager_alerts_invalid_total",
-           "The total number of received alerts that were invalid.", "version=v2"),
+           "Alerts posted to the API that failed validation.", "version=v2"),
 };
 const size_t api_metrics_count = ARRAY_LEN(api_metrics);
 

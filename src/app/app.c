@@ -523,7 +523,7 @@ int app_run(const struct options *options, const char *commit)
     struct err err = { 0 };
     a->o = options;
     arena_init(&a->arena, ARENA_NO_LIMIT);
-    a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "The build of tocsin that this is.");
+    a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "Always 1. The labels identify this build of tocsin.");
     a->build_info.labels = arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
     a->process = (struct process){ .options = options, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main") };
     a->process.wants_memory = &a->wants_memory;

@@ -40,10 +40,10 @@ struct store_stats {
     struct counter loads, load_failures, dropped;
 };
 static const struct metric_desc descs[] = {
-    METRIC(GAUGE, struct store_stats, loaded, "thanos_bucket_store_blocks_loaded", "Number of currently loaded blocks."),
-    METRIC(COUNTER, struct store_stats, loads, "thanos_bucket_store_block_loads_total", "Total number of remote block loading attempts."),
-    METRIC(COUNTER, struct store_stats, load_failures, "thanos_bucket_store_block_load_failures_total", "Total number of failed remote block loading attempts."),
-    METRIC(COUNTER, struct store_stats, dropped, "thanos_bucket_store_block_drops_total", "Total number of local blocks that were dropped."),
+    METRIC(GAUGE, struct store_stats, loaded, "thanos_bucket_store_blocks_loaded", "Blocks of the bucket that the store gateway serves."),
+    METRIC(COUNTER, struct store_stats, loads, "thanos_bucket_store_block_loads_total", "Attempts to open a block of the bucket because a query needed it."),
+    METRIC(COUNTER, struct store_stats, load_failures, "thanos_bucket_store_block_load_failures_total", "Attempts to open a block of the bucket that ended in an error."),
+    METRIC(COUNTER, struct store_stats, dropped, "thanos_bucket_store_block_drops_total", "Blocks that the store gateway stopped serving."),
 };
 
 struct bucket_store {

@@ -26,15 +26,15 @@ static const int64_t PAUSE_MS = 1000; /* a step that comes so late says that the
 static const int64_t DOUBT_MS = 5000; /* after so long, what senders said before it is old */
 
 #define ROWS(alerts_labels)                                                                                            \
-    METRIC_VEC(GAUGE, struct dispatch_stats, alerts, "alertmanager_alerts", "How many alerts by state.", alerts_labels), \
-    METRIC(GAUGE, struct dispatch_stats, groups, "alertmanager_dispatcher_aggregation_groups", "Number of active aggregation groups"), \
-    METRIC(SUMMARY, struct dispatch_stats, processing, "alertmanager_dispatcher_alert_processing_duration_seconds", "Summary of latencies for the processing of alerts."), \
-    METRIC(COUNTER, struct dispatch_stats, group_limit_reached, "alertmanager_dispatcher_aggregation_group_limit_reached_total", "Number of times when dispatcher failed to create new aggregation group due to limit."), \
-    METRIC(COUNTER, struct dispatch_stats, group_creation_retries, "alertmanager_dispatcher_aggregation_group_creation_retries_total", "Number of times the creation of an aggregation group was tried again."), \
-    METRIC(COUNTER, struct dispatch_stats, group_creation_given_up, "alertmanager_dispatcher_aggregation_group_creation_given_up_total", "Number of times the creation of an aggregation group was given up."), \
-    METRIC(COUNTER, struct dispatch_stats, writes_dispatcher, "alertmanager_alerts_subscriber_channel_writes_total", "Number of times alerts were written to subscriber channels", "subscriber=dispatcher"), \
-    METRIC(COUNTER, struct dispatch_stats, writes_inhibitor, "alertmanager_alerts_subscriber_channel_writes_total", "Number of times alerts were written to subscriber channels", "subscriber=inhibitor"), \
-    METRIC(GAUGE, struct dispatch_stats, held, "tocsin_alerts_held", "Restored alerts whose end passed while nobody listened and of which no sender has spoken yet.")
+    METRIC_VEC(GAUGE, struct dispatch_stats, alerts, "alertmanager_alerts", "Firing alerts on this replica, by whether they are muted.", alerts_labels), \
+    METRIC(GAUGE, struct dispatch_stats, groups, "alertmanager_dispatcher_aggregation_groups", "Aggregation groups that currently exist."), \
+    METRIC(SUMMARY, struct dispatch_stats, processing, "alertmanager_dispatcher_alert_processing_duration_seconds", "Time spent routing an alert into its aggregation groups."), \
+    METRIC(COUNTER, struct dispatch_stats, group_limit_reached, "alertmanager_dispatcher_aggregation_group_limit_reached_total", "Always 0, because tocsin does not limit aggregation groups."), \
+    METRIC(COUNTER, struct dispatch_stats, group_creation_retries, "alertmanager_dispatcher_aggregation_group_creation_retries_total", "Always 0, because creating an aggregation group needs no retries in tocsin."), \
+    METRIC(COUNTER, struct dispatch_stats, group_creation_given_up, "alertmanager_dispatcher_aggregation_group_creation_given_up_total", "Always 0, because creating an aggregation group cannot fail in tocsin."), \
+    METRIC(COUNTER, struct dispatch_stats, writes_dispatcher, "alertmanager_alerts_subscriber_channel_writes_total", "Alert updates passed to the dispatcher and to the inhibitor.", "subscriber=dispatcher"), \
+    METRIC(COUNTER, struct dispatch_stats, writes_inhibitor, "alertmanager_alerts_subscriber_channel_writes_total", "Alert updates passed to the dispatcher and to the inhibitor.", "subscriber=inhibitor"), \
+    METRIC(GAUGE, struct dispatch_stats, held, "tocsin_alerts_held", "Alerts that expired while this process was down and are kept until their senders have had time to repeat them.")
 
 const struct metric_desc dispatch_metrics[] = { ROWS("state") };
 const size_t dispatch_metrics_count = ARRAY_LEN(dispatch_metrics);

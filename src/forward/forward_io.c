@@ -67,31 +67,31 @@ static const double latency_bounds[] = { 0.01, 0.1, 1, 10 }, latency_quantiles[]
 
 static const struct metric_desc metrics[] = {
     METRIC_QUANTILES_VEC(struct forward_stats, latency, "prometheus_notifications_latency_seconds",
-                         "Latency quantiles for sending alert notifications.", "alertmanager", latency_quantiles),
+                         "Response time of an Alertmanager to a batch of alerts, as a summary.", "alertmanager", latency_quantiles),
     METRIC_HIST_VEC(struct forward_stats, latency_histogram, "prometheus_notifications_latency_histogram_seconds",
-                    "Latency histogram for sending alert notifications.", "alertmanager", latency_bounds),
-    PLACE_VEC(COUNTER, errors, "prometheus_notifications_errors_total", "Total number of sent alerts affected by errors."),
-    PLACE_VEC(COUNTER, sent, "prometheus_notifications_sent_total", "Total number of alerts sent."),
+                    "Response time of an Alertmanager to a batch of alerts, as a histogram.", "alertmanager", latency_bounds),
+    PLACE_VEC(COUNTER, errors, "prometheus_notifications_errors_total", "Alerts in requests to an Alertmanager that failed."),
+    PLACE_VEC(COUNTER, sent, "prometheus_notifications_sent_total", "Alerts posted to an Alertmanager."),
     PLACE_VEC(COUNTER, dropped, "prometheus_notifications_dropped_total",
-              "Total number of alerts dropped due to errors when sending to Alertmanager."),
-    PLACE_VEC(GAUGE, queue_length, "prometheus_notifications_queue_length", "The number of alert notifications in the queue."),
+              "Alerts that did not reach an Alertmanager because its queue overflowed or the request failed."),
+    PLACE_VEC(GAUGE, queue_length, "prometheus_notifications_queue_length", "Alerts waiting to be posted to an Alertmanager."),
     METRIC(GAUGE, struct forward_stats, queue_capacity, "prometheus_notifications_queue_capacity",
-           "The capacity of the alert notifications queue."),
+           "Alerts that the queue for each Alertmanager can hold."),
     METRIC(GAUGE, struct forward_stats, discovered, "prometheus_notifications_alertmanagers_discovered",
-           "The number of alertmanagers discovered and active."),
+           "Alertmanagers to which alerts are currently sent."),
 };
 
 /* The same under other names: thanos pkg/alert/alert.go. */
 static const struct metric_desc ruler_metrics[] = {
-    METRIC(COUNTER, struct forward_stats, pushed, "thanos_alert_queue_alerts_pushed_total", "Alerts that came into the queue of an Alertmanager."),
-    METRIC(COUNTER, struct forward_stats, popped, "thanos_alert_queue_alerts_popped_total", "Alerts that left the queue of an Alertmanager to be sent."),
-    METRIC(COUNTER, struct forward_stats, overflown, "thanos_alert_queue_alerts_dropped_total", "Alerts that were dropped because the queue was full."),
-    METRIC(GAUGE, struct forward_stats, queue_capacity, "thanos_alert_queue_capacity", "Capacity of the queue of each Alertmanager."),
-    PLACE_VEC(GAUGE, queue_length, "thanos_alert_queue_length", "Alerts in the queue."),
-    PLACE_VEC(COUNTER, sent, "thanos_alert_sender_alerts_sent_total", "Alerts that were sent."),
-    PLACE_VEC(COUNTER, errors, "thanos_alert_sender_errors_total", "Alerts that could not be sent."),
-    METRIC(COUNTER, struct forward_stats, untold, "thanos_alert_sender_alerts_dropped_total", "Alerts that no Alertmanager took."),
-    METRIC_HIST_VEC(struct forward_stats, latency_histogram, "thanos_alert_sender_latency_seconds", "How long sending takes.", "alertmanager", latency_bounds),
+    METRIC(COUNTER, struct forward_stats, pushed, "thanos_alert_queue_alerts_pushed_total", "Alerts added to the queues of all Alertmanagers."),
+    METRIC(COUNTER, struct forward_stats, popped, "thanos_alert_queue_alerts_popped_total", "Alerts removed from the queues of all Alertmanagers for sending."),
+    METRIC(COUNTER, struct forward_stats, overflown, "thanos_alert_queue_alerts_dropped_total", "Alerts lost because a queue overflowed."),
+    METRIC(GAUGE, struct forward_stats, queue_capacity, "thanos_alert_queue_capacity", "Alerts that the queue for each Alertmanager can hold."),
+    PLACE_VEC(GAUGE, queue_length, "thanos_alert_queue_length", "Alerts waiting to be posted to an Alertmanager."),
+    PLACE_VEC(COUNTER, sent, "thanos_alert_sender_alerts_sent_total", "Alerts posted to an Alertmanager."),
+    PLACE_VEC(COUNTER, errors, "thanos_alert_sender_errors_total", "Alerts in requests to an Alertmanager that failed."),
+    METRIC(COUNTER, struct forward_stats, untold, "thanos_alert_sender_alerts_dropped_total", "Alerts that no Alertmanager accepted."),
+    METRIC_HIST_VEC(struct forward_stats, latency_histogram, "thanos_alert_sender_latency_seconds", "Response time of an Alertmanager to a batch of alerts.", "alertmanager", latency_bounds),
 };
 
 /* Either owner may be NULL. */

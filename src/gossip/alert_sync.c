@@ -81,14 +81,14 @@ struct alert_sync {
 
 #define S struct alert_sync_stats
 const struct metric_desc alert_sync_metrics[] = {
-    METRIC(COUNTER, S, digests_sent, "tocsin_alert_sync_digests_sent_total", "Digests of the alerts sent to other replicas."),
+    METRIC(COUNTER, S, digests_sent, "tocsin_alert_sync_digests_sent_total", "Digests of this replica's alerts sent to peers."),
     METRIC(COUNTER, S, digests_received, "tocsin_alert_sync_digests_received_total",
-           "Digests of alerts received from other replicas."),
-    METRIC(COUNTER, S, lists_sent, "tocsin_alert_sync_lists_sent_total", "Lists of alerts sent in answer to a digest."),
-    METRIC(COUNTER, S, fetches_sent, "tocsin_alert_sync_fetches_sent_total", "Requests for alerts sent to other replicas."),
-    METRIC(COUNTER, S, alerts_fetched, "tocsin_alert_sync_alerts_fetched_total", "Alerts asked of other replicas."),
-    METRIC(COUNTER, S, alerts_served, "tocsin_alert_sync_alerts_served_total", "Alerts handed to other replicas that asked."),
-    METRIC(COUNTER, S, refused, "tocsin_alert_sync_refused_total", "Messages that do not decode or come from no member."),
+           "Alert digests received from peers."),
+    METRIC(COUNTER, S, lists_sent, "tocsin_alert_sync_lists_sent_total", "Alert lists sent in response to a peer's digest."),
+    METRIC(COUNTER, S, fetches_sent, "tocsin_alert_sync_fetches_sent_total", "Requests for missing or outdated alerts sent to peers."),
+    METRIC(COUNTER, S, alerts_fetched, "tocsin_alert_sync_alerts_fetched_total", "Alerts requested from peers."),
+    METRIC(COUNTER, S, alerts_served, "tocsin_alert_sync_alerts_served_total", "Alerts sent to peers at their request."),
+    METRIC(COUNTER, S, refused, "tocsin_alert_sync_refused_total", "Alert sync messages rejected because they were malformed or did not come from a member."),
 };
 #undef S
 const size_t alert_sync_metrics_count = ARRAY_LEN(alert_sync_metrics);

@@ -31,19 +31,19 @@
 #define S struct gossip_io_stats
 const struct metric_desc gossip_io_metrics[] = {
     METRIC(COUNTER, S, tls_packet_bytes_sent, "alertmanager_tls_transport_packet_bytes_sent_total",
-           "The number of packet bytes sent to outgoing connections (excluding internal metadata)."),
+           "Payload bytes of gossip packets written to TLS connections."),
     METRIC(COUNTER, S, tls_packet_bytes_received, "alertmanager_tls_transport_packet_bytes_received_total",
-           "The number of packet bytes received from incoming connections (excluding internal metadata)."),
+           "Payload bytes of gossip packets read from TLS connections."),
     METRIC(COUNTER, S, tls_streams_sent, "alertmanager_tls_transport_stream_connections_sent_total",
-           "The number of stream connections sent."),
+           "Gossip streams that this replica opened over TLS."),
     METRIC(COUNTER, S, tls_streams_received, "alertmanager_tls_transport_stream_connections_received_total",
-           "The number of stream connections received."),
+           "Gossip streams that peers opened to this replica over TLS."),
     METRIC(COUNTER, S, tls_read_errors, "alertmanager_tls_transport_read_errors_total",
-           "The number of errors encountered while reading from incoming connections."),
+           "Failed reads on TLS connections from peers."),
     METRIC(COUNTER, S, tls_write_errors_packet, "alertmanager_tls_transport_write_errors_total",
-           "The number of errors encountered while writing to outgoing connections.", "connection_type=packet"),
+           "Failed writes on TLS connections to peers.", "connection_type=packet"),
     METRIC(COUNTER, S, tls_write_errors_stream, "alertmanager_tls_transport_write_errors_total",
-           "The number of errors encountered while writing to outgoing connections.", "connection_type=stream"),
+           "Failed writes on TLS connections to peers.", "connection_type=stream"),
 };
 #undef S
 const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);

@@ -55,7 +55,7 @@ struct inhibitor {
 };
 
 const struct metric_desc inhibit_metrics[] = {
-    METRIC(GAUGE, struct inhibit_stats, rules, "alertmanager_inhibition_rules", "Number of configured inhibition rules."),
+    METRIC(GAUGE, struct inhibit_stats, rules, "alertmanager_inhibition_rules", "Entries of inhibit_rules in the active configuration."),
 };
 const size_t inhibit_metrics_count = ARRAY_LEN(inhibit_metrics);
 

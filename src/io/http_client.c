@@ -41,9 +41,9 @@ enum { WINDOW_START = 64, WINDOW_LOOK_MS = 50, PROXY_LOOKUP_MS = 30000 };
 
 const struct metric_desc http_client_metric_descs[] = {
     METRIC(GAUGE, struct http_client_stats, waiting, "tocsin_send_waiting",
-           "Outgoing requests that wait for a connection slot."),
+           "Outgoing HTTP requests waiting for a connection slot."),
     METRIC(GAUGE, struct http_client_stats, connections, "tocsin_send_connections",
-           "Outgoing requests that hold a connection slot."),
+           "Outgoing HTTP requests in flight."),
 };
 const size_t http_client_metric_descs_count = ARRAY_LEN(http_client_metric_descs);
 

@@ -28,9 +28,9 @@
 
 static struct gauge connections;
 static struct counter requests, unauthorized;
-METRIC_OF_PROCESS(GAUGE, connections, "tocsin_http_server_connections", "Open connections.");
-METRIC_OF_PROCESS(COUNTER, requests, "tocsin_http_server_requests_total", "Requests that came in.");
-METRIC_OF_PROCESS(COUNTER, unauthorized, "tocsin_http_server_unauthorized_total", "Requests that were refused for missing or wrong credentials.");
+METRIC_OF_PROCESS(GAUGE, connections, "tocsin_http_server_connections", "Client connections that are open.");
+METRIC_OF_PROCESS(COUNTER, requests, "tocsin_http_server_requests_total", "HTTP requests received on all listeners.");
+METRIC_OF_PROCESS(COUNTER, unauthorized, "tocsin_http_server_unauthorized_total", "HTTP requests rejected because of missing or wrong credentials.");
 
 enum {
     DISCARD_BYTES_MAX = 256 * 1024, /* as Go's server */

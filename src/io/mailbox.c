@@ -19,9 +19,9 @@
 #include <uv.h>
 
 static struct metric_vec *delivered, *refused, *queued;
-METRIC_OF_PROCESS(COUNTER, delivered, "tocsin_mailbox_messages_total", "Messages that a mailbox has delivered to its thread.", .vec_labels = "mailbox");
-METRIC_OF_PROCESS(COUNTER, refused, "tocsin_mailbox_refused_total", "Messages that a full or closed mailbox has refused.", .vec_labels = "mailbox");
-METRIC_OF_PROCESS(GAUGE, queued, "tocsin_mailbox_queued", "Messages that waited when a mailbox was last looked into.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(COUNTER, delivered, "tocsin_mailbox_messages_total", "Messages delivered to a thread through its mailbox.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(COUNTER, refused, "tocsin_mailbox_refused_total", "Messages rejected because a mailbox was full or closed.", .vec_labels = "mailbox");
+METRIC_OF_PROCESS(GAUGE, queued, "tocsin_mailbox_queued", "Messages that were waiting when a thread last read its mailbox.", .vec_labels = "mailbox");
 
 struct mailbox {
     uv_async_t wake; /* first: freed with it */
@@ -37,7 +37,7 @@ struct mailbox {
     struct loop *loop;
 };
 
-/* Moves what was posted to the end of the list; false if there is nothing at all. */
+/* Appends newly posted messages to the list. Returns false if the list is still empty. */
 static bool take(struct mailbox *mb)
 {
     if (mb->list)

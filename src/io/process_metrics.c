@@ -20,21 +20,21 @@ struct process_stats {
 
 static const struct metric_desc descs[] = {
     METRIC(FCOUNTER, struct process_stats, cpu_seconds, "process_cpu_seconds_total",
-           "Total user and system CPU time spent in seconds."),
-    METRIC(GAUGE, struct process_stats, max_fds, "process_max_fds", "Maximum number of open file descriptors."),
+           "CPU time that all threads have consumed, in user mode and in the kernel."),
+    METRIC(GAUGE, struct process_stats, max_fds, "process_max_fds", "Soft limit on file descriptors (RLIMIT_NOFILE)."),
     METRIC(FCOUNTER, struct process_stats, network_receive_bytes, "process_network_receive_bytes_total",
-           "Number of bytes received by the process over the network."),
+           "Incoming IP traffic of the process's network namespace."),
     METRIC(FCOUNTER, struct process_stats, network_transmit_bytes, "process_network_transmit_bytes_total",
-           "Number of bytes sent by the process over the network."),
-    METRIC(GAUGE, struct process_stats, open_fds, "process_open_fds", "Number of open file descriptors."),
+           "Outgoing IP traffic of the process's network namespace."),
+    METRIC(GAUGE, struct process_stats, open_fds, "process_open_fds", "File descriptors in use."),
     METRIC(GAUGE, struct process_stats, resident_memory_bytes, "process_resident_memory_bytes",
-           "Resident memory size in bytes."),
+           "Physical memory that the process occupies (RSS), including mapped files."),
     METRIC(GAUGE, struct process_stats, start_time_seconds, "process_start_time_seconds",
-           "Start time of the process since unix epoch in seconds."),
+           "Unix time at which the process started."),
     METRIC(GAUGE, struct process_stats, virtual_memory_bytes, "process_virtual_memory_bytes",
-           "Virtual memory size in bytes."),
+           "Address space that the process has mapped."),
     METRIC(GAUGE, struct process_stats, virtual_memory_max_bytes, "process_virtual_memory_max_bytes",
-           "Maximum amount of virtual memory available in bytes."),
+           "Soft limit on the address space (RLIMIT_AS)."),
 };
 
 enum { TEXT_MAX = 8192 };

@@ -14,13 +14,13 @@ static const size_t GC_SLOTS = 2000;
 
 const struct metric_desc keeper_metrics[] = {
     METRIC(GAUGE, struct keeper_stats, stalled_seconds, "tocsin_journal_stalled_seconds",
-           "How long the write that is under way has been waiting for the disk."),
+           "How long the journal write in progress has been waiting for the disk."),
     METRIC(COUNTER, struct keeper_stats, failures, "tocsin_journal_failures_total",
-           "Writes of the journal or a snapshot that failed."),
+           "Failed writes of the journal or of a snapshot."),
     METRIC(GAUGE, struct keeper_stats, clock_ahead_seconds, "tocsin_clock_ahead_seconds",
-           "How far peers' records were ahead of this node's clock in the last minutes; 0 if by less than 5 s."),
+           "How far recent timestamps from peers were ahead of the local clock. Skew below 5 seconds is reported as 0."),
     METRIC(GAUGE, struct keeper_stats, clock_off_seconds, "tocsin_clock_off_seconds",
-           "What is added to this machine's clock, for alerts and silences, since most replicas agree on another time."),
+           "Correction added to the local clock for alerts and silences, to match the majority of replicas."),
 };
 const size_t keeper_metrics_count = ARRAY_LEN(keeper_metrics);
 

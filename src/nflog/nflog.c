@@ -40,15 +40,15 @@ struct nflog {
 
 static const double query_bounds[] = { .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10 };
 const struct metric_desc nflog_metrics[] = {
-    METRIC(SUMMARY, struct nflog_stats, gc_duration, "alertmanager_nflog_gc_duration_seconds", "Duration of the last notification log garbage collection cycle."),
-    METRIC(SUMMARY, struct nflog_stats, snapshot_duration, "alertmanager_nflog_snapshot_duration_seconds", "Duration of the last notification log snapshot."),
-    METRIC(GAUGE, struct nflog_stats, snapshot_size, "alertmanager_nflog_snapshot_size_bytes", "Size of the last notification log snapshot in bytes."),
-    METRIC(COUNTER, struct nflog_stats, maintenance, "alertmanager_nflog_maintenance_total", "How many maintenances were executed for the notification log."),
-    METRIC(COUNTER, struct nflog_stats, maintenance_errors, "alertmanager_nflog_maintenance_errors_total", "How many maintenances were executed for the notification log that failed."),
-    METRIC(COUNTER, struct nflog_stats, queries, "alertmanager_nflog_queries_total", "Number of notification log queries were received."),
-    METRIC(COUNTER, struct nflog_stats, query_errors, "alertmanager_nflog_query_errors_total", "Number notification log received queries that failed."),
-    METRIC(HISTOGRAM, struct nflog_stats, query_duration, "alertmanager_nflog_query_duration_seconds", "Duration of notification log query evaluation."),
-    METRIC(COUNTER, struct nflog_stats, propagated, "alertmanager_nflog_gossip_messages_propagated_total", "Number of received gossip messages that have been further gossiped."),
+    METRIC(SUMMARY, struct nflog_stats, gc_duration, "alertmanager_nflog_gc_duration_seconds", "Time spent removing expired entries from the notification log."),
+    METRIC(SUMMARY, struct nflog_stats, snapshot_duration, "alertmanager_nflog_snapshot_duration_seconds", "Time spent encoding and writing the nflog file."),
+    METRIC(GAUGE, struct nflog_stats, snapshot_size, "alertmanager_nflog_snapshot_size_bytes", "Length of the nflog file when it was last written."),
+    METRIC(COUNTER, struct nflog_stats, maintenance, "alertmanager_nflog_maintenance_total", "Maintenance runs, each of which prunes the notification log and writes it to disk."),
+    METRIC(COUNTER, struct nflog_stats, maintenance_errors, "alertmanager_nflog_maintenance_errors_total", "Maintenance runs that could not write the notification log to disk."),
+    METRIC(COUNTER, struct nflog_stats, queries, "alertmanager_nflog_queries_total", "Lookups of a group's last notification in the notification log."),
+    METRIC(COUNTER, struct nflog_stats, query_errors, "alertmanager_nflog_query_errors_total", "Lookups in the notification log that found no entry."),
+    METRIC(HISTOGRAM, struct nflog_stats, query_duration, "alertmanager_nflog_query_duration_seconds", "Time that a lookup in the notification log took."),
+    METRIC(COUNTER, struct nflog_stats, propagated, "alertmanager_nflog_gossip_messages_propagated_total", "Notification log updates from peers that were new here and were broadcast again."),
 };
 const size_t nflog_metrics_count = ARRAY_LEN(nflog_metrics);
 

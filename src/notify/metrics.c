@@ -7,26 +7,26 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
 
 #define WAYS_MAX 4096 /* of receivers that may be gone; more are forgotten at a reload */
 
-#define HELP_TOTAL    "The total number of attempted notifications."
-#define HELP_FAILED   "The total number of failed notifications."
-#define HELP_REQUESTS "The total number of attempted notification requests."
-#define HELP_REQ_FAIL "The total number of failed notification requests."
-#define HELP_LATENCY  "The latency of notifications in seconds."
-#define HELP_SUPPRESS "The total number of notifications suppressed for being silenced, inhibited, outside of active time intervals or within muted time intervals."
+#define HELP_TOTAL    "Notifications that an integration was due to deliver. Retries of one notification count once."
+#define HELP_FAILED   "Notifications abandoned after a permanent error or after their retries ran out, by reason."
+#define HELP_REQUESTS "Delivery attempts, including retries."
+#define HELP_REQ_FAIL "Delivery attempts that ended in an error."
+#define HELP_LATENCY  "Time that one delivery attempt took."
+#define HELP_SUPPRESS "Alerts withheld from a notification, by what muted them."
 
 #define ROWS_COMMON                                                                                                     \
     METRIC(COUNTER, struct notify_stats, suppressed_silence, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=silence"), \
     METRIC(COUNTER, struct notify_stats, suppressed_inhibition, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=inhibition"), \
     METRIC(COUNTER, struct notify_stats, suppressed_mute_time, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=mute_time_interval"), \
     METRIC(COUNTER, struct notify_stats, suppressed_active_time, "alertmanager_notifications_suppressed_total", HELP_SUPPRESS, "reason=active_time_interval"), \
-    METRIC(GAUGE, struct notify_stats, receivers, "alertmanager_receivers", "Number of configured receivers."),                       \
-    METRIC(GAUGE, struct notify_stats, integrations, "alertmanager_integrations", "Number of configured integrations."),              \
-    METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight", "Attempts handed to the senders and not answered yet."), \
-    METRIC(COUNTER, struct notify_stats, spared, "tocsin_notification_attempts_spared_total", "Attempts that fell due and were not made, because many before them had failed in a row."), \
-    METRIC(COUNTER, struct notify_stats, claims_sent, "tocsin_claims_sent_total", "Claims announced to the other replicas."),         \
-    METRIC(COUNTER, struct notify_stats, claims_heard, "tocsin_claims_heard_total", "Claims heard from other replicas that were news."), \
-    METRIC(COUNTER, struct notify_stats, claims_waited, "tocsin_claims_waited_total", "Times an attempt was put off because it was another replica's turn."), \
-    METRIC(COUNTER, struct notify_stats, claims_unanswered, "tocsin_claims_unanswered_total", "Attempts begun although a replica had not agreed to them in time.")
+    METRIC(GAUGE, struct notify_stats, receivers, "alertmanager_receivers", "Receivers in the active configuration."),                       \
+    METRIC(GAUGE, struct notify_stats, integrations, "alertmanager_integrations", "Integrations of the receivers in the active configuration."),              \
+    METRIC(GAUGE, struct notify_stats, in_flight, "tocsin_notification_attempts_in_flight", "Delivery attempts that have started and have no result yet."), \
+    METRIC(COUNTER, struct notify_stats, spared, "tocsin_notification_attempts_spared_total", "Delivery attempts skipped by the circuit breaker after consecutive failures of an integration."), \
+    METRIC(COUNTER, struct notify_stats, claims_sent, "tocsin_claims_sent_total", "Send lease messages sent to peers."),         \
+    METRIC(COUNTER, struct notify_stats, claims_heard, "tocsin_claims_heard_total", "Send lease messages from peers that carried new information."), \
+    METRIC(COUNTER, struct notify_stats, claims_waited, "tocsin_claims_waited_total", "Delivery attempts postponed because a peer held the send lease."), \
+    METRIC(COUNTER, struct notify_stats, claims_unanswered, "tocsin_claims_unanswered_total", "Delivery attempts started after a request for the send lease timed out.")
 
 #define ROWS(labels, failed_labels)                                                                                     \
     METRIC_VEC(COUNTER, struct notify_stats, notifications, "alertmanager_notifications_total", HELP_TOTAL, labels),    \

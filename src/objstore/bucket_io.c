@@ -20,19 +20,18 @@ struct bucket_stats {
 static const double duration_bounds[] = { 0.001, 0.01, 0.1, 0.3, 0.6, 1, 3, 6, 9, 20, 30, 60, 90, 120 };
 static const struct metric_desc descs[] = {
     METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_objstore_bucket_operations_total",
-               "Total number of all attempted operations against a bucket.", "bucket,operation"),
+               "Object storage operations started, by kind.", "bucket,operation"),
     METRIC_VEC(COUNTER, struct bucket_stats, failures, "thanos_objstore_bucket_operation_failures_total",
-               "Total number of operations against a bucket that failed, but were not expected to fail in certain way from caller perspective. "
-               "Those errors have to be investigated.", "bucket,operation"),
+               "Object storage operations that ended in an unexpected error. A missing object does not count.", "bucket,operation"),
     METRIC_HIST_VEC(struct bucket_stats, durations, "thanos_objstore_bucket_operation_duration_seconds",
-                    "Duration of successful operations against the bucket per operation - iter operations include time spent on each callback.",
+                    "Time that a successful object storage operation took.",
                     "bucket,operation", duration_bounds),
     METRIC_VEC(GAUGE, struct bucket_stats, last_upload, "thanos_objstore_bucket_last_successful_upload_time",
-               "Second timestamp of the last successful upload to the bucket.", "bucket"),
+               "Unix time at which an object was last written to the bucket.", "bucket"),
 };
 /* As guides for older versions of Thanos ask for it. */
 static const struct metric_desc old_names[] = {
-    METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_store_bucket_operations_total", "As thanos_objstore_bucket_operations_total.", "bucket,operation"),
+    METRIC_VEC(COUNTER, struct bucket_stats, operations, "thanos_store_bucket_operations_total", "Older name of thanos_objstore_bucket_operations_total.", "bucket,operation"),
 };
 
 void bucket_register_metrics(struct bucket *b, struct metric_registry *r, struct str name)

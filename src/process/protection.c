@@ -39,9 +39,9 @@ struct protection {
 
 static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct protection_stats, shedding, "tocsin_memory_shedding",
-           "What is refused because of --memory.limit. 0: nothing, 1: queries, 2: new series, too."),
+           "Load shedding level under --memory.limit: 0 is normal, 1 rejects queries, 2 also rejects new series."),
     METRIC(GAUGE, struct protection_stats, protective, "tocsin_protective_mode",
-           "Whether work is held back because the process died several times in a row."),
+           "1 while the server runs in safe mode after consecutive crashes."),
 };
 
 const char *protection_refuses_queries(const struct protection *p)

@@ -49,9 +49,9 @@ struct queries {
 
 static const struct metric_desc query_metrics[] = {
     METRIC(GAUGE, struct query_stats, running, "prometheus_engine_queries",
-           "The current number of queries being executed or waiting."),
+           "PromQL queries in progress, including those that wait for a query thread."),
     METRIC(GAUGE, struct query_stats, concurrent_max, "prometheus_engine_queries_concurrent_max",
-           "The max number of concurrent queries."),
+           "PromQL queries that may run at once before further ones have to wait."),
 };
 
 /* ---- queues; with the lock held ---- */

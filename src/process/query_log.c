@@ -25,15 +25,15 @@ struct query_log {
 static const double duration_quantiles[] = { 0.5, 0.9, 0.99 };
 static const double duration_bounds[] = { 0.01, 0.1, 1, 10 };
 static const struct metric_desc metrics[] = {
-    METRIC(GAUGE, struct query_log_stats, enabled, "prometheus_engine_query_log_enabled", "State of the query log."),
+    METRIC(GAUGE, struct query_log_stats, enabled, "prometheus_engine_query_log_enabled", "1 if queries are written to a query_log_file, otherwise 0."),
     METRIC(COUNTER, struct query_log_stats, failures, "prometheus_engine_query_log_failures_total",
-           "The number of query log failures."),
+           "Entries that could not be written to the query_log_file."),
     METRIC(COUNTER, struct query_log_stats, samples, "prometheus_engine_query_samples_total",
-           "The total number of samples loaded by all queries."),
-    METRIC_QUANTILES_VEC(struct query_log_stats, duration, "prometheus_engine_query_duration_seconds", "Query timings", "slice",
+           "Samples that PromQL queries selected from storage."),
+    METRIC_QUANTILES_VEC(struct query_log_stats, duration, "prometheus_engine_query_duration_seconds", "Time that PromQL queries spent in each phase, as a summary.", "slice",
                          duration_quantiles),
     METRIC_HIST_VEC(struct query_log_stats, duration_histogram, "prometheus_engine_query_duration_histogram_seconds",
-                    "The duration of various parts of PromQL query execution.", "slice", duration_bounds),
+                    "Time that PromQL queries spent in each phase, as a histogram.", "slice", duration_bounds),
 };
 
 static void tell_left_query(void *arg, struct str json)

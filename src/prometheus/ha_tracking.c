@@ -33,9 +33,9 @@ struct ha_tracking {
 
 static const struct metric_desc metrics[] = {
     METRIC(COUNTER, struct ha_tracking_stats, refused, "tocsin_ha_tracker_refused_requests_total",
-           "Requests of replicas that are not elected."),
+           "Remote write requests not stored because their sender is not the elected replica."),
     METRIC(COUNTER, struct ha_tracking_stats, elections, "tocsin_ha_tracker_told_total",
-           "How often peers were told who is elected, or that the elected one lives."),
+           "Broadcasts to peers of an election or of the elected replica's latest activity."),
 };
 
 /* ---- elections ---- */

@@ -67,15 +67,14 @@ struct prometheus_half {
 
 static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct prometheus_half_stats, build_info, "prometheus_build_info",
-           "A metric with a constant '1' value labeled by version, revision, branch, goversion from which prometheus was "
-           "built, and the goos and goarch for the build.",
+           "Always 1. The labels give the Prometheus release that tocsin is compatible with and tocsin's own revision.",
            "branch=HEAD,goarch=" VERSION_ARCH ",goos=linux,goversion=none,revision=tocsin,tags=unknown,version=" VERSION_OF_PROMETHEUS),
     METRIC(GAUGE, struct prometheus_half_stats, reload_ok, "prometheus_config_last_reload_successful",
-           "Whether the last configuration reload attempt was successful."),
+           "1 if the latest attempt to load the configuration succeeded, 0 if the previous configuration is still in use."),
     METRIC(GAUGE, struct prometheus_half_stats, reload_time, "prometheus_config_last_reload_success_timestamp_seconds",
-           "Timestamp of the last successful configuration reload."),
+           "Unix time at which the active configuration was loaded."),
     METRIC(GAUGE, struct prometheus_half_stats, retention_percentage, "prometheus_tsdb_retention_limit_percentage",
-           "Max percentage of total storage space to be retained in the tsdb blocks, configured 0 means disabled"),
+           "Share of the file system, in percent, above which old blocks are deleted; 0 if not set."),
 };
 
 /* ---- settings: the file's section wins over the flags ---- */

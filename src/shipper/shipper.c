@@ -29,13 +29,13 @@ struct shipper_stats {
     struct gauge compacted_done, waiting;
 };
 static const struct metric_desc descs[] = {
-    METRIC(COUNTER, struct shipper_stats, rounds, "thanos_shipper_dir_syncs_total", "Total number of dir syncs"),
-    METRIC(COUNTER, struct shipper_stats, round_failures, "thanos_shipper_dir_sync_failures_total", "Total number of failed dir syncs"),
-    METRIC(COUNTER, struct shipper_stats, uploads, "thanos_shipper_uploads_total", "Total number of uploaded blocks"),
-    METRIC(COUNTER, struct shipper_stats, upload_failures, "thanos_shipper_upload_failures_total", "Total number of block upload failures"),
+    METRIC(COUNTER, struct shipper_stats, rounds, "thanos_shipper_dir_syncs_total", "Scans of the TSDB directory for blocks to upload."),
+    METRIC(COUNTER, struct shipper_stats, round_failures, "thanos_shipper_dir_sync_failures_total", "Scans of the TSDB directory that ended in an error."),
+    METRIC(COUNTER, struct shipper_stats, uploads, "thanos_shipper_uploads_total", "Blocks copied to the bucket."),
+    METRIC(COUNTER, struct shipper_stats, upload_failures, "thanos_shipper_upload_failures_total", "Attempts to copy a block to the bucket that ended in an error."),
     METRIC(GAUGE, struct shipper_stats, compacted_done, "thanos_shipper_upload_compacted_done",
-           "If 1 it means shipper uploaded all compacted blocks from the filesystem."),
-    METRIC(GAUGE, struct shipper_stats, waiting, "tocsin_shipper_blocks_waiting", "Blocks that are still to be uploaded."),
+           "1 once --shipper.upload-compacted has no local blocks left to upload."),
+    METRIC(GAUGE, struct shipper_stats, waiting, "tocsin_shipper_blocks_waiting", "Local blocks that have not been uploaded yet."),
 };
 
 struct shipper {

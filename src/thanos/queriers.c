@@ -38,9 +38,9 @@ struct queriers {
 
 static const struct metric_desc descs[] = {
     METRIC_VEC(COUNTER, struct queriers_stats, warned, "thanos_rule_evaluation_with_warnings_total",
-               "The total number of rule evaluation that were successful but had non PromQL warnings which can indicate partial error.", "strategy"),
-    METRIC(COUNTER, struct queriers_stats, lookups, "thanos_rule_query_apis_dns_lookups_total", "Names of queriers that were looked up."),
-    METRIC(COUNTER, struct queriers_stats, lookup_failures, "thanos_rule_query_apis_dns_failures_total", "Names of queriers that could not be looked up."),
+               "Rule queries for which the querier returned warnings. Their results may be incomplete.", "strategy"),
+    METRIC(COUNTER, struct queriers_stats, lookups, "thanos_rule_query_apis_dns_lookups_total", "Querier names that the ruler tried to resolve."),
+    METRIC(COUNTER, struct queriers_stats, lookup_failures, "thanos_rule_query_apis_dns_failures_total", "Querier names that the ruler could not resolve."),
 };
 
 /* ---- one question ---- */

@@ -23,13 +23,13 @@ struct reloader_stats {
     struct gauge ok, at;
 };
 static const struct metric_desc descs[] = {
-    METRIC(COUNTER, struct reloader_stats, reloads, "thanos_sidecar_reloader_reloads_total", "Total number of reload requests."),
-    METRIC(COUNTER, struct reloader_stats, failures, "thanos_sidecar_reloader_reloads_failed_total", "Total number of reload requests that failed."),
-    METRIC(COUNTER, struct reloader_stats, applies, "thanos_sidecar_reloader_config_apply_operations_total", "Total number of config apply operations."),
+    METRIC(COUNTER, struct reloader_stats, reloads, "thanos_sidecar_reloader_reloads_total", "Attempts to make Prometheus reload its configuration."),
+    METRIC(COUNTER, struct reloader_stats, failures, "thanos_sidecar_reloader_reloads_failed_total", "Attempts to make Prometheus reload that ended in an error."),
+    METRIC(COUNTER, struct reloader_stats, applies, "thanos_sidecar_reloader_config_apply_operations_total", "Checks of the watched configuration and rule files."),
     METRIC(COUNTER, struct reloader_stats, apply_failures, "thanos_sidecar_reloader_config_apply_operations_failed_total",
-           "Total number of config apply operations that failed."),
-    METRIC(GAUGE, struct reloader_stats, ok, "thanos_sidecar_reloader_last_reload_successful", "Whether the last reload attempt was successful"),
-    METRIC(GAUGE, struct reloader_stats, at, "thanos_sidecar_reloader_last_reload_success_timestamp_seconds", "Timestamp of the last successful reload"),
+           "Checks of the watched files that could not read or expand them."),
+    METRIC(GAUGE, struct reloader_stats, ok, "thanos_sidecar_reloader_last_reload_successful", "1 if the latest attempt to make Prometheus reload succeeded, otherwise 0."),
+    METRIC(GAUGE, struct reloader_stats, at, "thanos_sidecar_reloader_last_reload_success_timestamp_seconds", "Unix time at which the sidecar last made Prometheus reload."),
 };
 
 struct reloader {

@@ -17,13 +17,13 @@ static const double size_bounds[] = { 100, 1000, 10000, 100000, 1000000, 1000000
 
 const struct metric_desc web_metrics[] = {
     METRIC_HIST_VEC(struct web_stats, duration, "alertmanager_http_request_duration_seconds",
-                    "Histogram of latencies for HTTP requests.", "handler,method,code", duration_bounds),
+                    "Time that the Alertmanager component took to handle an HTTP request.", "handler,method,code", duration_bounds),
     METRIC_HIST_VEC(struct web_stats, size, "alertmanager_http_response_size_bytes",
-                    "Histogram of response size for HTTP requests.", "handler,method", size_bounds),
+                    "Length of the response bodies of the Alertmanager component.", "handler,method", size_bounds),
     METRIC(GAUGE, struct web_stats, in_flight, "alertmanager_http_requests_in_flight",
-           "Current number of HTTP requests being processed.", "method=get"),
+           "GET requests in progress that count toward --web.get-concurrency.", "method=get"),
     METRIC(COUNTER, struct web_stats, limit_exceeded, "alertmanager_http_concurrency_limit_exceeded_total",
-           "Total number of times an HTTP request failed because the concurrency limit was reached.", "method=get"),
+           "GET requests rejected with 503 because of --web.get-concurrency.", "method=get"),
 };
 const size_t web_metrics_count = ARRAY_LEN(web_metrics);
 
@@ -31,14 +31,14 @@ static const double prometheus_duration_bounds[] = { .1, .2, .4, 1, 3, 8, 20, 60
 static const double prometheus_size_bounds[] = { 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9 };
 
 const struct metric_desc web_prometheus_metrics[] = {
-    METRIC_VEC(COUNTER, struct web_prometheus_stats, requests, "prometheus_http_requests_total", "Counter of HTTP requests.",
+    METRIC_VEC(COUNTER, struct web_prometheus_stats, requests, "prometheus_http_requests_total", "HTTP requests that the Prometheus component handled, by handler and status.",
                "handler,code"),
     METRIC_HIST_VEC(struct web_prometheus_stats, duration, "prometheus_http_request_duration_seconds",
-                    "Histogram of latencies for HTTP requests.", "handler", prometheus_duration_bounds),
+                    "Time that the Prometheus component took to handle an HTTP request.", "handler", prometheus_duration_bounds),
     METRIC_HIST_VEC(struct web_prometheus_stats, size, "prometheus_http_response_size_bytes",
-                    "Histogram of response size for HTTP requests.", "handler", prometheus_size_bounds),
+                    "Length of the response bodies of the Prometheus component.", "handler", prometheus_size_bounds),
     METRIC(GAUGE, struct web_prometheus_stats, ready, "prometheus_ready",
-           "Whether Prometheus startup was fully completed and the server is ready for normal operation."),
+           "1 while the Prometheus component can serve queries, 0 during startup and shutdown."),
 };
 const size_t web_prometheus_metrics_count = ARRAY_LEN(web_prometheus_metrics);
 

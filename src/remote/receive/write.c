@@ -65,13 +65,13 @@ struct request {
 };
 
 static const struct metric_desc metrics[] = {
-    METRIC(COUNTER, struct receive_stats, samples, "tocsin_remote_received_samples_total", "Samples taken by remote write."),
+    METRIC(COUNTER, struct receive_stats, samples, "tocsin_remote_received_samples_total", "Float samples that the remote write receiver stored."),
     METRIC(COUNTER, struct receive_stats, histograms, "tocsin_remote_received_histograms_total",
-           "Native histograms taken by remote write."),
+           "Native histogram samples that the remote write receiver stored."),
     METRIC(COUNTER, struct receive_stats, exemplars, "tocsin_remote_received_exemplars_total",
-           "Exemplars taken by remote write."),
+           "Exemplars that the remote write receiver stored."),
     METRIC(COUNTER, struct receive_stats, invalid, "prometheus_api_remote_write_invalid_labels_samples_total",
-           "The total number of received remote write samples and histogram samples which contain invalid labels."),
+           "Samples that the remote write receiver rejected because their series had invalid labels."),
 };
 
 static bool damaged(struct request *q)
