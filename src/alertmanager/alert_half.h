@@ -18,7 +18,7 @@ void alert_half_ask(void *alert_half, struct api_ask *q); /* any thread */
 bool alert_half_is_ready(struct alert_half *h, struct buf *why);
 /* What this node's own rules are to the alert store of every node (alert/store.h, voices). */
 uint64_t alert_half_source(const struct alert_half *h);
-/* What the API shows of a group's route labels (api.h). */
+/* Provides the route labels that the API reports for a group; see api.h. */
 struct labels alert_half_route_labels(void *arg, struct arena *a, const struct dispatch_view *v,
                                       const struct dispatch_group_row *g);
 

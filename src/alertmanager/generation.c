@@ -164,18 +164,18 @@ void generation_log(const struct generation *g, int64_t retention_ms)
 {
     for (size_t i = 0; i < g->config->receivers_count; i++)
         if (!g->config->receivers[i].used)
-            log_info("skipping creation of receiver not referenced by any route",
+            log_info("Receiver is unused because no route names it",
                      LOG_STR("component", STR("configuration")), LOG_STR("receiver", g->config->receivers[i].name));
     for (size_t i = 0; i < route_tree_count(g->routes); i++) {
         const struct route *r = route_tree_at(g->routes, i);
         if (r->repeat_interval_ms > retention_ms)
-            log_warn("repeat_interval is greater than the data retention period. It can lead to notifications being "
-                     "repeated more often than expected.",
+            log_warn("This route may repeat notifications early, because its notification log entries expire before "
+                     "repeat_interval has passed. Raise --data.retention.",
                      LOG_STR("component", STR("configuration")), LOG_DUR("repeat_interval", r->repeat_interval_ms),
                      LOG_DUR("retention", retention_ms), LOG_STR("route", r->key));
         if (r->repeat_interval_ms < r->group_interval_ms)
-            log_warn("repeat_interval is less than group_interval. Notifications will not repeat until the next "
-                     "group_interval.",
+            log_warn("This route repeats notifications later than repeat_interval, because its groups are flushed only "
+                     "once per group_interval.",
                      LOG_STR("component", STR("configuration")), LOG_DUR("repeat_interval", r->repeat_interval_ms),
                      LOG_DUR("group_interval", r->group_interval_ms), LOG_STR("route", r->key));
     }

@@ -1,8 +1,8 @@
 /* Blocks: samples of a stretch of time on disk, in Prometheus's format, below the head that makes them (tsdb/) and whoever
  * else reads, merges or moves them. This is the folder's face; chunkenc/ has the encodings of chunks, index/ the index.
  *
- * A block is a directory with an index, chunk files and tombstones that never change, but for the tombstones, which are
- * replaced whole. Shared by count between the store's list and open queriers; the last release closes the files.
+ * Each block has its own directory. Its index and chunk files never change, and its tombstones are replaced as a whole.
+ * The store's block list and open queriers share a block by reference count; the last release closes the files.
  *
  * Thread: any. The tombstones' lock (rank 50) guards the pointer only: a set is immutable once published. */
 #ifndef TOCSIN_BLOCK_BLOCK_H
@@ -48,7 +48,7 @@ MUST_CHECK bool block_delete(struct block *b, const struct matchers *ms, int64_t
 
 /* A view of the block for one query; holds a count until it is closed. Never fails. */
 struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, int64_t maxt);
-/* From now on the list of a series' labels is valid only until the next series is pulled; their texts stay. */
+/* Makes the querier reuse one label array for all series, so each new series overwrites it. The strings stay valid. */
 void block_querier_lend_labels(struct querier *q);
 
 /* ---- writing a block ---- */

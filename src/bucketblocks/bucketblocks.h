@@ -115,8 +115,8 @@ void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, 
 void block_groups_deinit(struct block_groups *gs);
 const struct block_group *block_groups_find(const struct block_groups *gs, struct labels labels, int64_t resolution_ms); /* NULL: none */
 
-/* The block of the group that has all sources of this one, which then is only a copy: whoever reads or compacts leaves it out. NULL: there
- * is none. Blocks that are marked for deletion cover only their like. Of two with equal sources the older name stays. */
+/* Returns a block of the group that contains all sources of b, or NULL. Queries and compaction skip such a redundant b.
+ * A block with a deletion mark covers only other marked blocks. Of two blocks with equal sources, the older ULID is kept. */
 const struct bucket_block *block_group_covers(const struct block_group *g, const struct bucket_block *b);
 
 #endif

@@ -36,7 +36,7 @@ enum {
 
 static struct counter displaced;
 METRIC_OF_PROCESS(COUNTER, displaced, "tocsin_http_server_connections_displaced_total",
-                  "Connections that were closed to make room, because their address held most of them.");
+                  "Connections evicted at the connection limit because their client address held the most.");
 
 /* IPv6 clients have a /64 each, and may use all of it. */
 static struct ip holder_of(const struct addr *a)

@@ -52,9 +52,9 @@ enum {
 
 static struct counter timed_out, cut_off;
 METRIC_OF_PROCESS(COUNTER, timed_out, "tocsin_http_server_timeouts_total",
-                  "Requests that were answered 503 because their handler took longer than the timeout.");
+                  "HTTP requests that got a 503 response because they exceeded --web.timeout.");
 METRIC_OF_PROCESS(COUNTER, cut_off, "tocsin_http_server_connections_cut_total",
-                  "Connections that were closed because the client was too slow or idle for too long.");
+                  "Connections closed because the client was too slow or stayed idle for too long.");
 
 struct http_server *server_retain(struct http_server *s)
 {

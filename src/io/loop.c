@@ -27,7 +27,7 @@
 static const double lag_bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.02, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5 };
 static struct metric_vec *lag;
 METRIC_OF_PROCESS(HISTOGRAM, lag, "tocsin_loop_lag_seconds",
-                  "How long one turn of an event loop took, which is how long an event may have waited for it.", .vec_labels = "loop",
+                  "Duration of one iteration of a thread's event loop. Events on that thread can be delayed by this much.", .vec_labels = "loop",
                   .bounds = lag_bounds, .bounds_count = ARRAY_LEN(lag_bounds));
 
 /* How long loop_free() waits for requests on libuv's pool. */

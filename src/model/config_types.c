@@ -107,15 +107,12 @@ static void notice_matchers(struct binding *b, const struct yaml_node *node, con
         { "suggestion", n->suggestion },
     };
     if (n->disagreement)
-        notice_add(b->notices, NOTICE_WARNING, node->line, fields, 2, "Matchers input has disagreement");
+        notice_add(b->notices, NOTICE_WARNING, node->line, fields, 2, "The classic and the UTF-8 matcher syntax read this input differently; using the classic meaning");
     else if (n->classic_used)
         notice_add(
             b->notices, NOTICE_WARNING, node->line, fields, ARRAY_LEN(fields),
-            "Alertmanager is moving to a new parser for labels and matchers, and this input is incompatible. "
-            "Alertmanager has instead parsed the input using the classic matchers parser as a fallback. To make "
-            "this input compatible with the UTF-8 matchers parser please make sure all regular expressions and "
-            "values are double-quoted and backslashes are escaped. If you are still seeing this message please "
-            "open an issue.");
+            "Only the classic matcher syntax accepts this input, so it would be rejected with "
+            "--enable-feature=utf8-strict-mode. Put each value in double quotes and write each backslash twice.");
 }
 
 static enum bind_result read_line(struct binding *b, const struct yaml_node *node, struct matchers *out)

@@ -70,7 +70,7 @@ static void look(void *arg)
     buf_deinit(&now);
     if (same && !a->failed)
         return;
-    log_info("Configuration file change detected, reloading the configuration.", LOG_STR("file", a->process->options->config_file));
+    log_info("Reloading because a configuration file has changed", LOG_STR("file", a->process->options->config_file));
     reload_ask(a->process->reload, NULL);
 }
 

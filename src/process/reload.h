@@ -34,7 +34,7 @@ struct reload_participant {
     /* Puts it into force, at once or later, and then calls reload_committed(commit), once. NULL: nothing to do. */
     void (*commit)(void *arg, void *prepared, struct reload_commit *commit);
     void (*drop)(void *arg, void *prepared); /* another one refused; may be NULL if nothing is ever prepared */
-    /* How it ended, for metrics and status; `at` is the time of the last success. May be NULL. */
+    /* Reports the result for metrics and status; `at` is when a reload last succeeded. May be NULL. */
     void (*ended)(void *arg, bool ok, wall_ms at);
 };
 

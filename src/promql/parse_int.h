@@ -36,7 +36,7 @@ MUST_CHECK bool parse_check(struct parser *p, struct promql_node *n);
 MUST_CHECK bool parse_duration(struct parser *p, bool offset, struct promql_duration *out);
 MUST_CHECK bool parse_number_text(struct str text, double *v);
 struct promql_node *parse_number(struct parser *p, bool in_duration); /* the next token; upstream's words differ within durations */
-/* Takes the next token if it is of this kind. */
+/* Consumes one token of this kind. Returns false and consumes nothing if another kind follows. */
 bool parse_take(struct parser *p, enum token_kind kind);
 /* Ends a node with the text read so far, one deeper than its child (may be NULL). NULL: too deep. */
 struct promql_node *parse_close(struct parser *p, struct promql_node *n, const struct promql_node *child);

@@ -163,7 +163,7 @@ static bool raw_one(void *arg, const struct range_series *s)
     struct raw *raw = arg;
     struct finish *z = raw->z;
     struct eval *ev = z->ev;
-    size_t a = 0, c = 0; /* the range is open on the left; nothing behind it was read */
+    size_t a = 0, c = 0; /* the range excludes its start; no later samples were read */
     const struct promql_place *p = range_place(raw->node);
     struct promql_series out = { .labels = s->drop_name ? labels_without_name(ev, s->labels) : s->labels };
     out.labels = labels_copy(ev->a, out.labels);

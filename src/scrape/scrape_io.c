@@ -263,8 +263,8 @@ static void mark_ends(void *arg)
     scrape_free(s);
 }
 
-/* The time at which the next scrape would have been is that of the marks. They are written when a target that has come back
- * would have been scraped: then they are out of order, and nothing. */
+/* Staleness markers carry the time of the first missed scrape. They are written only after a returning target would have
+ * been scraped, so that in that case they are out of order and have no effect. */
 static void would_be_due(void *arg)
 {
     struct scrape *s = arg;

@@ -25,7 +25,7 @@ struct series_set *merge_series_sets(struct arena *a, struct series_set **v, siz
 struct series *merge_series(struct arena *a, struct series **v, size_t n);
 
 /* c holds two runs of samples, each ascending: [n0, n1) and [n1, n) of the floats, [hn0, hn1) and [hn1, hn) of the
- * histograms. Makes them one. At equal times, also of a float and a histogram, the first run's sample stays. Runs that
+ * histograms. Merges them. At equal times the first run's sample is kept, whatever the sample types. Runs that
  * do not interleave cost nothing. */
 void columns_join_runs(struct columns *c, size_t n0, size_t hn0, size_t n1, size_t hn1);
 /* The first of the ascending times [low, high) that is not before t; high: all are. */

@@ -1,4 +1,4 @@
-/* Label names, label values and series: sorted, each once. */
+/* The /labels, /label/NAME/values and /series endpoints. Their results are sorted and have no duplicates. */
 #include "api/time_param.h"
 #include "api/v1/v1_int.h"
 #include "base/mem.h"

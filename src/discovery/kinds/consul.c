@@ -290,7 +290,7 @@ static void put_entry(struct consul *s, struct group_draft *g, const json_t *ent
     label_put(t, "__meta_consul_namespace", js_str(service, "Namespace"));
     label_put(t, "__meta_consul_partition", js_str(service, "Partition"));
     label_put(t, "__meta_consul_tags", tags);
-    if (tags.n == 0) /* there is nothing between the two separators */
+    if (tags.n == 0) /* without tags, the value is the separator written twice */
         label_putf(t, "__meta_consul_tags", "%.*s%.*s", STR_ARG(separator), STR_ARG(separator));
     label_put(t, "__meta_consul_service_address", address);
     label_put_i64(t, "__meta_consul_service_port", js_i64(service, "Port"));

@@ -21,7 +21,7 @@ struct dns_config {
 static const struct bind fields[] = {
     BIND_STRS(struct dns_config, names, "names", "Names that are asked for.", .always = true),
     KIND_REFRESH(struct dns_config, "30s"),
-    BIND_STR(struct dns_config, type, "type", "Type of record: SRV, A, AAAA, MX or NS.", .fallback = "SRV", .always = true),
+    BIND_STR(struct dns_config, type, "type", "Record type to query: A, AAAA, MX, NS or SRV.", .fallback = "SRV", .always = true),
     BIND_I64(struct dns_config, common.port, "port", "Port of the targets; SRV records have their own.", .always = true),
 };
 

@@ -350,7 +350,7 @@ static void slice_targets(const struct k8s_object *o, const struct k8s_stores *s
     if (service)
         put_service(&g->labels, service);
     put_related(&g->labels, K8S_NAMESPACES, s, o->namespace);
-    /* The other family of a dual-stack service has the same endpoints once more. */
+    /* A dual-stack service lists the same endpoints again under its secondary IP family. */
     if (!service || service->u.service.primary_family.n == 0 || str_eq(service->u.service.primary_family, type))
         all_subsets(o, s, true, g);
 }

@@ -312,7 +312,7 @@ void series_set_metadata(struct head_series *s, const struct series_metadata *m)
 struct series_view {
     struct head_chunk *full;
     size_t full_count;
-    uint32_t hidden;  /* samples at the end of the last full chunks that the reader must not see */
+    uint32_t hidden;  /* trailing samples of the last full chunks that the reader must skip */
     uint8_t open_encoding; /* CHUNK_NONE: no open chunk, or nothing of it is visible */
     struct str open;  /* its bytes, the count patched to what is visible */
     int64_t open_mint, open_maxt;

@@ -2,7 +2,7 @@
  *
  * L1  A record never spans segments. A segment that ends inside a page reads as if zeros followed to the page's end: the
  *     buffer is padded with them, so that nothing else knows.
- * L2  A fragment of type 0 means: the rest of the page is zeros. Anything else there is damage.
+ * L2  A fragment of type 0 starts zero padding that extends to the page boundary. Any other byte in it is corruption.
  * L3  record_end is where the last whole record of the current segment ends: what repair may keep. */
 #include "tsdb/wal/log_int.h"
 
