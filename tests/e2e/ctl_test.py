@@ -513,10 +513,9 @@ def test_help_is_given_for_every_command_in_every_way():
         body = text.split("\nCommands:\n")
         if len(body) == 1:
             return 1
-        depth = 2 if not path else 2 * (len(path) + 1)
-        names = re.findall(r"^ {%d}([a-z-]+)" % depth, body[1], re.M)
+        names = re.findall(r"^  ([a-z-]+)", body[1].split("\n\n")[0], re.M)
         assert names, text
-        return sum(commands([*path, name]) for name in names if name != "help")
+        return sum(commands([*path, name]) for name in names)
     assert commands([]) >= 16
     assert run([TOCSINCTL, "help", "alert"])[1] != run([TOCSINCTL, "help"])[1]
 
@@ -532,7 +531,7 @@ def test_shells_complete_commands_flags_and_choices():
         code, script, _ = run([TOCSINCTL, f"--completion-script-{shell}"])
         assert code == 0 and "tocsinctl" in script and "%" not in script
     script = run([TOCSINCTL, "--completion-script-bash"])[1]
-    ask = script + "\nCOMP_WORDS=('%s' config ro); COMP_CWORD=2; _tocsinctl_bash_autocomplete; echo \"${COMPREPLY[@]}\"\n" % TOCSINCTL
+    ask = script + "\nCOMP_WORDS=('%s' config ro); COMP_CWORD=2; _tocsinctl_complete; echo \"${COMPREPLY[@]}\"\n" % TOCSINCTL
     code, out, err = run(["bash", "-c", ask])
     assert code == 0 and out.strip() == "routes", out + err
 

@@ -233,7 +233,7 @@ def test_links_between_pages_lead_somewhere():
 
 def test_every_flag_that_a_page_names_exists():
     known = set()
-    roles = re.findall(r"^ +tocsin ([a-z]+) ", run([TOCSIN, "--help"])[1], re.M)
+    roles = re.findall(r"^  tocsin ([a-z]+) ", run([TOCSIN, "--help"])[1], re.M)
     assert "compact" in roles
     for program in [[TOCSIN], [TOCSINCTL]] + [[TOCSIN, role] for role in roles]:
         code, text, _ = run(program + ["--help-long"], env={"HOME": "/nonexistent"})
