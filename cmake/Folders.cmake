@@ -23,11 +23,6 @@ foreach(line IN LISTS FLOOR_LINES)
   list(APPEND ALL_FOLDERS ${folder})
 endforeach()
 
-set(pow10_table ${PROJECT_BINARY_DIR}/generated/pow10_table.c)
-add_custom_command(OUTPUT ${pow10_table} DEPENDS ${PROJECT_SOURCE_DIR}/tools/gen_pow10.py VERBATIM
-  COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/gen_pow10.py ${pow10_table})
-target_sources(tocsin_base PRIVATE ${pow10_table})
-
 list(TRANSFORM ALL_FOLDERS PREPEND tocsin_ OUTPUT_VARIABLE ALL_LIBRARIES)
 list(REVERSE ALL_LIBRARIES)
 

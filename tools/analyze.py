@@ -20,8 +20,6 @@ EXCUSED = [
     ("readdirCalled", "", "no DIR is shared between threads, and glibc deprecates readdir_r()"),
     ("getpwuidCalled", "ctl/silence_add_cmd.c", "one thread"),
     ("shiftTooManyBitsSigned", "", "x >> 63 spreads the sign, as gcc and clang define it; << is UBSan's to judge"),
-    ("shiftNegativeLHS", "base/num_write.c", "likewise a shift to the right"),
-    ("zerodivcond", "base/go_duration.c", "the unit is a power of ten above what is left"),
     ("uninitvar", "block/ulid.c process/auto_reload.c model/histogram_math.c model/gotime.c", "filled through a pointer"),
     ("ctuuninitvar", "crypto/hash.c", "only its address is taken"),
     ("legacyUninitvar", "io/http_client_tls.c io/tls_session.c", "takes the member .data for the variable"),

@@ -25,14 +25,15 @@ void num_write_json_f64(struct buf *b, double v);
 #define NUM_F64_MAX 32 /* bytes the shortest form 'g' can take */
 size_t num_format_f64(char out[NUM_F64_MAX], double v); /* shortest 'g' as Prometheus's text formats ('f' -1 is elsewhere) */
 
-/* Decimal digits of v at p, at most 20 bytes, no NUL; returns the end. */
+/* Writes the decimal digits of v without a NUL and returns the end. p must have room for 20 bytes,
+ * which may be overwritten even if the text is shorter. */
 char *num_put_u64(char *p, uint64_t v);
 /* Shortest text: 'f' for 0 and 1e-6 <= |v| < 1e21, else 'e'; NaN, +Inf, -Inf. p has room for NUM_PLAIN_MAX bytes; no
  * NUL; returns the end. */
 #define NUM_PLAIN_MAX 40
 char *num_put_plain(char *p, double v);
-/* A row of n such texts, each behind its lead; p has room for n times NUM_LED_MAX. Much faster than one by one where neighbours
- * are whole numbers of one length, as those of a counter are. */
+/* Writes n values as num_put_plain() does, each after its lead, and returns the end. p must have
+ * room for n * NUM_LED_MAX bytes. */
 struct num_lead {
     char p[31];
     uint8_t n;

@@ -1,331 +1,351 @@
-/* Numbers to text. The shortest decimal that reads back as the same double comes from Schubfach (R. Giulietti): one
- * 128-bit multiplication for the value and one for each end of its rounding interval, correct for all doubles,
- * subnormals and powers of two included. Given precisions are exact and rounded half to even, which libc's printf does.
+/* Formats integers and floating-point numbers as text.
  *
- * The forms are Go's: an exponent of at least two digits; 'g' is 'e' below 1e-4 and, for the shortest, from 1e6 on. */
+ * Most callers want the shortest text that parses back to the same double. That takes two steps:
+ * shortest_digits() chooses the digits, and put_fixed() or put_scientific() lays them out. An
+ * explicit precision is left to printf.
+ *
+ * std::to_chars can choose the digits of any double, but a range query formats millions of values
+ * and would spend most of its time there. Two fast paths therefore cover typical sample values:
+ * whole numbers below 2^53, and fractions from 2^-20 up. Neither allocates. */
 #include "base/num.h"
 
-#include "base/bytes.h"
-#include "base/mem.h"
-#include "base/pow10_int.h"
+#include "base/num_int.h"
 
+#include <endian.h>
 #include <math.h>
-#include <stdio.h>
+#include <stdlib.h>
 
-#define EIGHT_DIGITS 100000000
-#define ZEROS        UINT64_C(0x3030303030303030)
+#define EIGHT_DIGITS UINT64_C(100000000)
+#define ASCII_ZEROS  UINT64_C(0x3030303030303030)
+#define U64_DIGITS   20
 
-/* The numbers that begin with these digits, a digit in each byte. */
-#define TEN(a, b)  0x##a##0##b##00, 0x##a##0##b##01, 0x##a##0##b##02, 0x##a##0##b##03, 0x##a##0##b##04, \
-                   0x##a##0##b##05, 0x##a##0##b##06, 0x##a##0##b##07, 0x##a##0##b##08, 0x##a##0##b##09
-#define HUNDRED(a) TEN(a, 0), TEN(a, 1), TEN(a, 2), TEN(a, 3), TEN(a, 4), TEN(a, 5), TEN(a, 6), TEN(a, 7), TEN(a, 8), TEN(a, 9)
+/* The longest fixed notation is that of a negative subnormal: "-0." and up to 324 decimals. */
+#define FIXED_BYTES_MAX 352
 
-/* The digits of v, which has eight at most, one in each byte and the first in the highest. */
-static inline uint64_t digits_of(uint64_t v)
+/* ---- Integers ---- */
+
+/* clang-format off */
+#define APPEND_1(x) x "0" x "1" x "2" x "3" x "4" x "5" x "6" x "7" x "8" x "9"
+#define APPEND_2(x) APPEND_1(x "0") APPEND_1(x "1") APPEND_1(x "2") APPEND_1(x "3") \
+    APPEND_1(x "4") APPEND_1(x "5") APPEND_1(x "6") APPEND_1(x "7") APPEND_1(x "8") APPEND_1(x "9")
+#define APPEND_3(x) APPEND_2(x "0") APPEND_2(x "1") APPEND_2(x "2") APPEND_2(x "3") \
+    APPEND_2(x "4") APPEND_2(x "5") APPEND_2(x "6") APPEND_2(x "7") APPEND_2(x "8") APPEND_2(x "9")
+
+/* "0000" "0001" ... "9999" */
+static const char four_digits[] = APPEND_3("0") APPEND_3("1") APPEND_3("2") APPEND_3("3")
+    APPEND_3("4") APPEND_3("5") APPEND_3("6") APPEND_3("7") APPEND_3("8") APPEND_3("9");
+/* clang-format on */
+
+/* Returns the eight ASCII digits of v < 10^8 as a word, with the first in the lowest byte. In this
+ * form, one instruction counts the leading or trailing zeros. */
+static inline uint64_t eight_digits(uint64_t v)
 {
-    static const uint32_t threes[1000] = { HUNDRED(0), HUNDRED(1), HUNDRED(2), HUNDRED(3), HUNDRED(4),
-                                           HUNDRED(5), HUNDRED(6), HUNDRED(7), HUNDRED(8), HUNDRED(9) };
-    const uint32_t low = (uint32_t)v, thousands = low / 1000, millions = low / 1000000;
-    return (uint64_t)threes[millions] << 48 | (uint64_t)threes[thousands - 1000 * millions] << 24 | threes[low - 1000 * thousands];
+    uint32_t high = (uint32_t)v / 10000, low = (uint32_t)v % 10000;
+    memcpy(&high, four_digits + 4 * (size_t)high, 4);
+    memcpy(&low, four_digits + 4 * (size_t)low, 4);
+    return le32toh(high) | (uint64_t)le32toh(low) << 32;
 }
 
-/* Where the text ends is known by comparing, long before its digits are: what is written next need not wait for them. */
-static inline char *put_short(char *p, uint64_t v)
+static inline void store_digits(char *p, uint64_t digits)
 {
-    const int count = v < 10000 ? (v < 100 ? 1 + (v > 9) : 3 + (v > 999)) : v < 1000000 ? 5 + (v > 99999) : 7 + (v > 9999999);
-    put_be64(p, digits_of(v) << (64 - 8 * count) | ZEROS);
-    return p + count;
+    uint64_t text = htole64(digits);
+    memcpy(p, &text, sizeof text);
+}
+
+/* Writes v < 10^8 without leading zeros and returns the end. Always stores eight bytes. */
+static inline char *put_leading_digits(char *p, uint64_t v)
+{
+    uint64_t digits = eight_digits(v);
+
+    /* The last byte is not compared with '0', so that zero is written as "0". */
+    unsigned zero_bits = (unsigned)__builtin_ctzll(digits ^ ASCII_ZEROS >> 8) & ~7u;
+    store_digits(p, digits >> zero_bits);
+    return p + 8 - zero_bits / 8;
+}
+
+static inline __attribute__((always_inline)) char *put_integer(char *p, uint64_t v)
+{
+    if (LIKELY(v < EIGHT_DIGITS))
+        return put_leading_digits(p, v);
+
+    uint64_t high = v / EIGHT_DIGITS;
+    if (high < EIGHT_DIGITS) {
+        p = put_leading_digits(p, high);
+    } else {
+        p = put_leading_digits(p, high / EIGHT_DIGITS);
+        store_digits(p, eight_digits(high % EIGHT_DIGITS));
+        p += 8;
+    }
+    store_digits(p, eight_digits(v % EIGHT_DIGITS));
+    return p + 8;
 }
 
 char *num_put_u64(char *p, uint64_t v)
 {
-    if (v < EIGHT_DIGITS)
-        return put_short(p, v);
-    p = num_put_u64(p, v / EIGHT_DIGITS);
-    put_be64(p, digits_of(v % EIGHT_DIGITS) | ZEROS);
-    return p + 8;
+    return put_integer(p, v);
 }
 
-struct shortest {
-    char digits[40]; /* filled up with zeros, so that a fixed number can be copied from anywhere among the first 24 */
-    int count;       /* of digits, no trailing zeros; "0" for zero */
-    int point;       /* value = 0.digits * 10^point */
+/* ---- Choosing the digits of a double ---- */
+
+static inline uint64_t bits_of(double v)
+{
+    uint64_t bits;
+    memcpy(&bits, &v, sizeof bits);
+    return bits;
+}
+
+/* Returns true if v is a whole number in [+0, 2^53). Comparing the bit patterns also excludes
+ * negative numbers, -0 and NaN. */
+static inline bool is_small_integer(double v)
+{
+    return bits_of(v) < bits_of(0x1p53) && bits_of((double)(int64_t)v) == bits_of(v);
+}
+
+/* Returns true if v is in [2^-20, 2^52) and is not a whole number. */
+static inline bool is_common_fraction(double v)
+{
+    return v >= 0x1p-20 && v < 0x1p52 && !is_small_integer(v);
+}
+
+/* clang-format off */
+static const uint64_t powers_of_five[] = {
+    1, 5, 25, 125, 625, 3125, 15625, 78125, 390625, 1953125, 9765625, 48828125, 244140625,
+    1220703125, 6103515625, 30517578125, 152587890625, 762939453125, 3814697265625,
+    19073486328125, 95367431640625, 476837158203125, 2384185791015625,
+};
+/* clang-format on */
+
+static inline uint64_t power_of_ten(unsigned k)
+{
+    return powers_of_five[k] << k;
+}
+
+/* Returns the shortest decimal, possibly with trailing zeros, of a common fraction.
+ *
+ * v is m / 2^s, and every number within half a step of 1 / 2^s parses back to v. Multiplying by the
+ * smallest 10^k above 2^s makes that interval between 1 and 10 wide. It then contains at least one
+ * integer and at most one multiple of ten. The multiple of ten, if present, has the fewest digits;
+ * otherwise the nearest integer is the result. This argument is from Raffaello Giulietti, "The
+ * Schubfach way to render doubles" (2020).
+ *
+ * In this range k is at most 22, so the products are exact in 128 bits. The ends of the interval
+ * are odd multiples of a negative power of two and thus never candidates. The interval of a power
+ * of two is narrower on one side, but such a value is itself the multiple of ten. */
+static inline struct num_decimal fraction_to_decimal(double v)
+{
+    const uint64_t implicit_bit = UINT64_C(1) << 52;
+    uint64_t m = (bits_of(v) & (implicit_bit - 1)) | implicit_bit;
+    unsigned s = 1075 - (unsigned)(bits_of(v) >> 52);
+    unsigned k = s * 1233 / 4096 + 1; /* 1233 / 4096 approximates log10(2). */
+
+    /* Both are fixed-point numbers with `point` fractional bits. */
+    unsigned point = (s - k + 1) % 64;
+    uint64_t half_step = powers_of_five[k];
+    unsigned __int128 scaled = (unsigned __int128)(2 * m) * half_step;
+
+    uint64_t floor_low = (uint64_t)((scaled - half_step) >> point);
+    uint64_t multiple_of_ten = (uint64_t)((scaled + half_step) >> point) / 10 * 10;
+
+    /* Round half to even. */
+    uint64_t is_odd = (uint64_t)(scaled >> point) & 1;
+    uint64_t nearest = (uint64_t)((scaled + ((UINT64_C(1) << point) / 2 - 1 + is_odd)) >> point);
+
+    return (struct num_decimal){ multiple_of_ten > floor_low ? multiple_of_ten : nearest, -(int)k };
+}
+
+/* The significant digits of a number. The first digit has the weight 10^exponent. */
+struct digits {
+    char text[U64_DIGITS];
+    size_t count;
+    int exponent;
 };
 
-static uint64_t round_to_odd(uint64_t hi, uint64_t lo, uint64_t cp)
+/* Sets *out to the shortest digits of v, which must be finite and not negative. */
+static inline void shortest_digits(double v, struct digits *out)
 {
-    unsigned __int128 x = (unsigned __int128)lo * cp;
-    unsigned __int128 y = (unsigned __int128)hi * cp + (uint64_t)(x >> 64);
-    return (uint64_t)(y >> 64) | ((uint64_t)y > 1);
+    struct num_decimal decimal;
+    if (is_small_integer(v))
+        decimal = (struct num_decimal){ (uint64_t)(int64_t)v, 0 };
+    else if (is_common_fraction(v))
+        decimal = fraction_to_decimal(v);
+    else
+        decimal = num_shortest_decimal(v);
+
+    size_t count = (size_t)(put_integer(out->text, decimal.significand) - out->text);
+    out->exponent = decimal.exponent + (int)count - 1;
+    while (count > 1 && out->text[count - 1] == '0')
+        count--;
+    out->count = count;
 }
 
-/* Schubfach wants the power rounded up; the table is rounded down and exact from 10^0 to 10^55. */
-static struct pow10 power_up(int e)
+/* ---- Laying out the digits ---- */
+
+static char *put_zeros(char *p, size_t n)
 {
-    struct pow10 p = pow10_table[e - POW10_MIN];
-    if (e < 0 || e > 55) {
-        p.lo++;
-        p.hi += p.lo == 0;
+    return (char *)memset(p, '0', n) + n;
+}
+
+static inline char *put_fixed(char *p, const struct digits *d)
+{
+    if (d->exponent < 0) {
+        char *end = put_zeros(p, (size_t)(1 - d->exponent));
+        p[1] = '.';
+        return mempcpy(end, d->text, d->count);
     }
-    return p;
+
+    size_t whole = (size_t)d->exponent + 1;
+    if (whole >= d->count)
+        return put_zeros(mempcpy(p, d->text, d->count), whole - d->count);
+
+    p = mempcpy(p, d->text, whole);
+    *p++ = '.';
+    return mempcpy(p, d->text + whole, d->count - whole);
 }
 
-/* Which of the candidates it is cannot be foreseen, so the choice is reckoned and not branched on. */
-static inline uint64_t decimal_of(uint64_t fraction, int biased, int *exponent)
+/* Writes a common fraction in fixed notation. The result equals that of put_fixed(), but this
+ * function copies no text of variable length. It stores at most 33 bytes. */
+static inline char *put_common_fraction(char *p, double v)
 {
-    const uint64_t c = biased ? fraction | 1ull << 52 : fraction;
-    const int q = (biased ? biased : 1) - 1075;
-    const bool odd = c & 1, closer_below = fraction == 0 && biased > 1;
-    const uint64_t below = 4 * c - 2 + closer_below, at = 4 * c, above = 4 * c + 2;
-    const int k = (q * 1262611 - (closer_below ? 524031 : 0)) >> 22; /* floor(log10 of the interval) */
-    const int h = q + ((-k * 1741647) >> 19) + 1;                    /* q + floor(log2(10^-k)) + 1 */
-    const struct pow10 g = power_up(-k);
-    const uint64_t lower = round_to_odd(g.hi, g.lo, below << h) + odd;
-    const uint64_t v = round_to_odd(g.hi, g.lo, at << h);
-    const uint64_t upper = round_to_odd(g.hi, g.lo, above << h) - odd;
-    const uint64_t s = v / 4, ten = s - s % 10;
-    const bool ten_fits = lower <= 4 * ten, next_ten_fits = 4 * ten + 40 <= upper;
-    const bool s_fits = lower <= 4 * s, next_fits = 4 * s + 4 <= upper, next_is_nearer = v + (s & 1) > 4 * s + 2;
-    const uint64_t shorter = ten + 10 * next_ten_fits, longer = s + (s_fits != next_fits ? next_fits : next_is_nearer);
-    *exponent = k;
-    return longer + (shorter - longer) * ((s >= 10) & (ten_fits != next_ten_fits));
-}
+    struct num_decimal decimal = fraction_to_decimal(v);
+    unsigned places = (unsigned)-decimal.exponent;
+    uint64_t whole = (uint64_t)(int64_t)v;
+    p = put_integer(p, whole);
+    *p++ = '.';
 
-static inline void shortest_of(double magnitude, struct shortest *out)
-{
-    const uint64_t bits = f64_bits(magnitude), sixteen_digits = (uint64_t)EIGHT_DIGITS * EIGHT_DIGITS;
-    ASSERT(bits >> 63 == 0);
-    memset(out->digits, '0', sizeof out->digits);
-    out->count = out->point = 1;
-    if (bits == 0)
-        return;
-    int exponent;
-    uint64_t d = decimal_of(bits & ((1ull << 52) - 1), (int)(bits >> 52), &exponent);
-    for (; UNLIKELY(d < sixteen_digits / 10); d *= 10) /* subnormal */
-        exponent--;
-    const bool has_17 = d >= sixteen_digits;
-    d *= 10 - 9 * (uint64_t)has_17;
-    const uint64_t middle = digits_of(d / EIGHT_DIGITS % EIGHT_DIGITS), last = digits_of(d % EIGHT_DIGITS);
-    out->digits[0] = (char)('0' + d / sixteen_digits);
-    put_be64(out->digits + 1, middle | ZEROS);
-    put_be64(out->digits + 9, last | ZEROS);
-    out->count = last ? 17 - __builtin_ctzll(last) / 8 : middle ? 9 - __builtin_ctzll(middle) / 8 : 1;
-    out->point = exponent + 16 + has_17;
-}
-
-/* A cursor over a fixed array whose size the callers have reckoned: 17 digits, sign, point, "e-308". */
-static char *put(char *p, const char *bytes, int n)
-{
-    memcpy(p, bytes, (size_t)n);
-    return p + n;
-}
-
-static char *put_e(char *p, const struct shortest *s, char e)
-{
-    *p++ = s->digits[0];
-    if (s->count > 1) {
-        *p++ = '.';
-        p = put(p, s->digits + 1, s->count - 1);
-    }
-    int exponent = s->point - 1;
-    *p++ = e;
-    *p++ = exponent < 0 ? '-' : '+';
-    if (exponent < 0)
-        exponent = -exponent;
-    if (exponent >= 100)
-        *p++ = (char)('0' + exponent / 100);
-    *p++ = (char)('0' + exponent / 10 % 10);
-    *p++ = (char)('0' + exponent % 10);
-    return p;
-}
-
-/* For 1e-6 <= value < 1e21 or 0. Copies of a fixed size are much the cheaper, and scribble up to 17 bytes past the point. */
-static inline char *put_f(char *p, const struct shortest *s)
-{
-    if (s->point <= 0) {
-        memcpy(p, "0.000000", 8);
-        memcpy(p + 2 - s->point, s->digits, 17);
-        return p + 2 - s->point + s->count;
-    }
-    memcpy(p, s->digits, 24);
-    if (s->point >= s->count)
-        return p + s->point;
-    p[s->point] = '.';
-    memcpy(p + s->point + 1, s->digits + s->point, 16);
-    return p + s->count + 1;
-}
-
-static void write_f(struct buf *b, const struct shortest *s)
-{
-    if (s->point <= 0) {
-        buf_append(b, "0.", 2);
-        buf_fill(b, '0', (size_t)-s->point);
-        buf_append(b, s->digits, (size_t)s->count);
-    } else if (s->point >= s->count) {
-        buf_append(b, s->digits, (size_t)s->count);
-        buf_fill(b, '0', (size_t)(s->point - s->count));
+    /* Reduce the decimals that are still to be written to exactly 16. Only a number below 1 has
+     * more: up to five zeros and the first of 17 digits. */
+    uint64_t tail;
+    if (places <= 16) {
+        tail = (decimal.significand - whole * power_of_ten(places)) * power_of_ten(16 - places);
     } else {
-        buf_append(b, s->digits, (size_t)s->point);
-        buf_byte(b, '.');
-        buf_append(b, s->digits + s->point, (size_t)(s->count - s->point));
+        store_digits(p, ASCII_ZEROS);
+        p += places - 16;
+        p[-1] = (char)('0' + decimal.significand / power_of_ten(16));
+        tail = decimal.significand % power_of_ten(16);
     }
+
+    /* Write the decimals and return the end of the last one that is not zero. */
+    uint64_t first = eight_digits(tail / EIGHT_DIGITS), second = eight_digits(tail % EIGHT_DIGITS);
+    store_digits(p, first);
+    store_digits(p + 8, second);
+    if (second != ASCII_ZEROS)
+        return p + 16 - __builtin_clzll(second ^ ASCII_ZEROS) / 8;
+    if (first != ASCII_ZEROS)
+        return p + 8 - __builtin_clzll(first ^ ASCII_ZEROS) / 8;
+    return p;
 }
 
-static const char *special(double v)
+/* Writes d.ddde+dd. `mark` is 'e' or 'E'. The exponent has at least two digits. */
+static char *put_scientific(char *p, const struct digits *d, char mark)
+{
+    *p++ = d->text[0];
+    if (d->count > 1) {
+        *p++ = '.';
+        p = mempcpy(p, d->text + 1, d->count - 1);
+    }
+
+    int magnitude = abs(d->exponent);
+    *p++ = mark;
+    *p++ = d->exponent < 0 ? '-' : '+';
+    if (magnitude >= 100)
+        *p++ = (char)('0' + magnitude / 100);
+    *p++ = (char)('0' + magnitude / 10 % 10);
+    *p++ = (char)('0' + magnitude % 10);
+    return p;
+}
+
+/* A notation uses the fixed form for magnitudes in [fixed_from, fixed_below), and the scientific
+ * form for all others. Zero is written like 1. */
+struct notation {
+    double fixed_from, fixed_below;
+};
+
+static const struct notation general_notation = { 1e-4, 1e6 };
+static const struct notation plain_notation = { 1e-6, 1e21 };
+static const struct notation fixed_notation = { 0, HUGE_VAL };
+static const struct notation scientific_notation = { 0, 0 };
+
+static char *put_shortest(char *p, double v, struct notation notation, char mark)
 {
     if (isnan(v))
-        return "NaN";
+        return mempcpy(p, "NaN", 3);
     if (isinf(v))
-        return v > 0 ? "+Inf" : "-Inf";
-    return NULL;
-}
-
-/* Go decides 'g' for the shortest form as if the precision were 6. */
-static size_t format_g(char *out, double v, char e)
-{
-    const char *name = special(v);
-    if (name) {
-        size_t n = strlen(name);
-        memcpy(out, name, n);
-        return n;
-    }
-    struct shortest s;
-    shortest_of(fabs(v), &s);
-    char *p = out;
+        return mempcpy(p, v < 0 ? "-Inf" : "+Inf", 4);
     if (signbit(v))
         *p++ = '-';
-    int exponent = s.point - 1;
-    p = exponent < -4 || exponent >= 6 ? put_e(p, &s, e) : put_f(p, &s);
-    return (size_t)(p - out);
+
+    v = fabs(v);
+    bool fixed = (v >= notation.fixed_from || v == 0) && v < notation.fixed_below;
+    if (fixed && is_common_fraction(v))
+        return put_common_fraction(p, v);
+
+    struct digits d;
+    shortest_digits(v, &d);
+    return fixed ? put_fixed(p, &d) : put_scientific(p, &d, mark);
 }
 
-size_t num_format_f64(char out[NUM_F64_MAX], double v)
-{
-    return format_g(out, v, 'e');
-}
+/* ---- Public formats ---- */
 
-static void write_given(struct buf *b, double v, char fmt, int precision)
+static inline char *put_plain(char *p, double v)
 {
-    switch (fmt) {
-    case 'e': buf_printf(b, "%.*e", precision, v); break;
-    case 'E': buf_printf(b, "%.*E", precision, v); break;
-    case 'f': buf_printf(b, "%.*f", precision, v); break;
-    case 'g': buf_printf(b, "%.*g", precision, v); break;
-    case 'G': buf_printf(b, "%.*G", precision, v); break;
-    default: ASSERT(strchr("eEfgG", fmt) != NULL);
-    }
-}
-
-void num_write_f64(struct buf *b, double v, char fmt, int precision)
-{
-    const char *name = special(v);
-    if (name) {
-        buf_c(b, name);
-        return;
-    }
-    if (precision >= 0) {
-        write_given(b, v, fmt, precision);
-        return;
-    }
-    char text[NUM_F64_MAX];
-    if (fmt == 'g' || fmt == 'G') {
-        buf_append(b, text, format_g(text, v, fmt == 'g' ? 'e' : 'E'));
-        return;
-    }
-    struct shortest s;
-    shortest_of(fabs(v), &s);
-    if (signbit(v))
-        buf_byte(b, '-');
-    if (fmt == 'f') {
-        write_f(b, &s);
-        return;
-    }
-    ASSERT(fmt == 'e' || fmt == 'E');
-    buf_append(b, text, (size_t)(put_e(text, &s, fmt) - text));
-}
-
-static inline bool is_count(double magnitude)
-{
-    return magnitude < 1e15 && magnitude == (double)(int64_t)magnitude;
+    if (LIKELY(is_small_integer(v)))
+        return put_integer(p, (uint64_t)(int64_t)v);
+    return put_shortest(p, v, plain_notation, 'e');
 }
 
 char *num_put_plain(char *p, double v)
 {
-    const char *name = special(v);
-    if (UNLIKELY(name != NULL))
-        return put(p, name, (int)strlen(name));
-    double a = fabs(v);
-    if (signbit(v))
-        *p++ = '-';
-    if (is_count(a))
-        return num_put_u64(p, (uint64_t)(int64_t)a);
-    struct shortest s;
-    shortest_of(a, &s);
-    return a >= 1e-6 && a < 1e21 ? put_f(p, &s) : put_e(p, &s, 'e');
-}
-
-/* Goes on while leads have so many bytes, 16 at most, and values are whole and have so many digits, 8 at most; returns how many did.
- * Where each text goes is thus known beforehand, and the processor need not wait for one to write the next. */
-static __attribute__((noinline)) size_t put_alike(char *p, const struct num_lead *leads, const double *v, size_t n, uint8_t lead_bytes,
-                                                  size_t digits)
-{
-    static const uint32_t bounds[] = { 1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, EIGHT_DIGITS };
-    const uint64_t low = f64_bits(0x1p52) + bounds[digits - 1], span = bounds[digits] - bounds[digits - 1];
-    size_t i = 0;
-    for (; i < n; i++, p += lead_bytes + digits) {
-        const double shifted = v[i] + 0x1p52; /* rounds to a whole number, which is then its low bits */
-        if (f64_bits(shifted) - low >= span || shifted - 0x1p52 != v[i] || leads[i].n != lead_bytes)
-            break;
-        memcpy(p, leads[i].p, 16);
-        put_be64(p + lead_bytes, digits_of((uint32_t)f64_bits(shifted)) << (64 - 8 * digits) | ZEROS);
-    }
-    return i;
-}
-
-/* Goes on while values are positive and have no exponent; returns how many did. For the same reason all digits are made first. */
-static size_t put_fractions(char **at, const struct num_lead *leads, const double *v, size_t n)
-{
-    struct shortest s[16];
-    char *p = *at;
-    size_t count = 0;
-    for (; count < n && count < ARRAY_LEN(s) && v[count] >= 1e-6 && v[count] < 1e21; count++)
-        shortest_of(v[count], &s[count]);
-    for (size_t i = 0; i < count; i++) {
-        memcpy(p, &leads[i], sizeof *leads);
-        p = put_f(p + leads[i].n, &s[i]);
-    }
-    *at = p;
-    return count;
+    return put_plain(p, v);
 }
 
 char *num_put_row(char *p, const struct num_lead *leads, const double *v, size_t n)
 {
-    for (size_t i = 0; i < n;) {
-        const uint8_t lead_bytes = leads[i].n;
-        const double value = v[i];
-        memcpy(p, &leads[i++], sizeof *leads);
-        char *text = p + lead_bytes;
-        p = num_put_plain(text, value);
-        const size_t digits = (size_t)(p - text);
-        if (!is_count(fabs(value))) {
-            i += put_fractions(&p, leads + i, v + i, n - i);
-        } else if (lead_bytes <= 16 && digits <= 8) {
-            const size_t alike = put_alike(p, leads + i, v + i, n - i, lead_bytes, digits);
-            p += alike * (lead_bytes + digits);
-            i += alike;
-        }
+    for (size_t i = 0; i < n; i++) {
+        /* A copy of constant size needs no call. The value overwrites the excess. */
+        memcpy(p, &leads[i], sizeof leads[i]);
+        p = put_plain(p + leads[i].n, v[i]);
     }
     return p;
 }
 
+size_t num_format_f64(char out[NUM_F64_MAX], double v)
+{
+    return (size_t)(put_shortest(out, v, general_notation, 'e') - out);
+}
+
 void num_write_json_f64(struct buf *b, double v)
 {
-    ASSERT(!isnan(v) && !isinf(v)); /* JSON has no word for them: the caller's decision */
     char text[NUM_PLAIN_MAX];
-    size_t n = (size_t)(num_put_plain(text, v) - text);
-    if (str_ends(str_of(text, n - 1), STR("e-0"))) { /* e-09 to e-9 */
+    size_t n = (size_t)(put_plain(text, v) - text);
+
+    /* JSON responses have 1e-7 where the other formats have 1e-07. */
+    if (n > 4 && memcmp(text + n - 4, "e-0", 3) == 0) {
         text[n - 2] = text[n - 1];
         n--;
     }
     buf_append(b, text, n);
+}
+
+void num_write_f64(struct buf *b, double v, char fmt, int precision)
+{
+    bool upper = fmt == 'E' || fmt == 'G';
+    bool fixed = fmt == 'f';
+    bool general = fmt == 'g' || fmt == 'G';
+    ASSERT(upper || fixed || general || fmt == 'e');
+
+    if (precision >= 0 && isfinite(v)) {
+        if (fixed)
+            buf_printf(b, "%.*f", precision, v);
+        else if (general)
+            buf_printf(b, upper ? "%.*G" : "%.*g", precision, v);
+        else
+            buf_printf(b, upper ? "%.*E" : "%.*e", precision, v);
+        return;
+    }
+
+    struct notation notation = general ? general_notation
+                               : fixed ? fixed_notation
+                                       : scientific_notation;
+    char text[FIXED_BYTES_MAX];
+    buf_append(b, text, (size_t)(put_shortest(text, v, notation, upper ? 'E' : 'e') - text));
 }
