@@ -1,228 +1,177 @@
-/* Go's filepath.Match and filepath.Glob on Unix: * any run but '/', ? one rune but '/', [a-z] and [^a-z] classes,
- * \ takes the next rune as it is. A pattern is checked to its end even if the name has failed before, so that a bad one
- * is always reported. Match is linear but for backtracking inside one chunk behind a '*', as in Go. */
+/* Expands file name patterns.
+ *
+ * The pattern is split at slashes and expanded breadth first. A list holds the paths that match the
+ * components seen so far, and each further component turns that list into the next one. fnmatch(3)
+ * matches a component against the entries of a directory. glob(3) is not used because all file
+ * access has to go through struct fs. */
 #include "base/glob.h"
 
-#include "base/utf8.h"
+#include <fnmatch.h>
+#include <limits.h>
 
-#define GLOB_DEPTH_MAX 64 /* directories of a pattern that are patterns themselves */
+/* Bounds the depth of the search, which symbolic links can make endless. */
+#define WILDCARD_COMPONENTS_MAX 65
 
-static bool bad_pattern(struct err *err)
+static bool has_wildcard(struct str pattern)
 {
-    return err_set(err, ERR_INVALID, "syntax error in pattern");
-}
-
-/* The rune at the head of a class, unescaped. */
-static bool cut_class_rune(struct str *chunk, rune *r)
-{
-    size_t n;
-    if (chunk->n == 0 || chunk->p[0] == '-' || chunk->p[0] == ']')
-        return false;
-    if (chunk->p[0] == '\\') {
-        *chunk = str_from(*chunk, 1);
-        if (chunk->n == 0)
-            return false;
-    }
-    *r = utf8_decode(*chunk, &n);
-    if (*r == RUNE_ERROR && n == 1)
-        return false;
-    *chunk = str_from(*chunk, n);
-    return chunk->n != 0;
-}
-
-/* A class, behind its '['; *hit says whether r is in it. */
-static bool match_class(struct str *chunk, rune r, bool *hit)
-{
-    bool negated = chunk->n && chunk->p[0] == '^', match = false;
-    if (negated)
-        *chunk = str_from(*chunk, 1);
-    for (size_t ranges = 0;; ranges++) {
-        rune low, high;
-        if (chunk->n && chunk->p[0] == ']' && ranges > 0) {
-            *chunk = str_from(*chunk, 1);
-            break;
-        }
-        if (!cut_class_rune(chunk, &low))
-            return false;
-        high = low;
-        if (chunk->p[0] == '-') {
-            *chunk = str_from(*chunk, 1);
-            if (!cut_class_rune(chunk, &high))
-                return false;
-        }
-        match = match || (low <= r && r <= high);
-    }
-    *hit = match != negated;
-    return true;
-}
-
-/* Does the chunk (no '*' in it) match the start of name? *rest is what follows; *ok false: bad pattern. */
-static bool match_chunk(struct str chunk, struct str name, struct str *rest, bool *ok)
-{
-    bool failed = false;
-    while (chunk.n) {
-        failed = failed || name.n == 0;
-        size_t n = 0;
-        char c = chunk.p[0];
-        chunk = str_from(chunk, 1);
-        if (c == '[') {
-            bool hit = false;
-            rune r = failed ? 0 : utf8_decode(name, &n);
-            if (!match_class(&chunk, r, &hit)) {
-                *ok = false;
-                return false;
-            }
-            failed = failed || !hit;
-        } else if (c == '?') {
-            failed = failed || name.p[0] == '/';
-            if (!failed)
-                (void)utf8_decode(name, &n);
-        } else {
-            if (c == '\\') {
-                if (chunk.n == 0) {
-                    *ok = false;
-                    return false;
-                }
-                c = chunk.p[0];
-                chunk = str_from(chunk, 1);
-            }
-            failed = failed || name.p[0] != c;
-            n = 1;
-        }
-        if (!failed)
-            name = str_from(name, n);
-    }
-    *rest = name;
-    return !failed;
-}
-
-/* Cuts leading stars and the text up to the next star off the pattern. */
-static void scan_chunk(struct str *pattern, bool *star, struct str *chunk)
-{
-    *star = false;
-    while (pattern->n && pattern->p[0] == '*') {
-        *star = true;
-        *pattern = str_from(*pattern, 1);
-    }
-    bool in_class = false;
-    size_t i = 0;
-    for (; i < pattern->n; i++) {
-        char c = pattern->p[i];
-        if (c == '\\' && i + 1 < pattern->n)
-            i++;
-        else if (c == '[')
-            in_class = true;
-        else if (c == ']')
-            in_class = false;
-        else if (c == '*' && !in_class)
-            break;
-    }
-    *chunk = str_sub(*pattern, 0, i);
-    *pattern = str_from(*pattern, i);
-}
-
-/* Is what is left of a pattern well-formed? */
-static bool check_rest(struct str pattern)
-{
-    bool ok = true;
-    while (ok && pattern.n) {
-        bool star;
-        struct str chunk, rest;
-        scan_chunk(&pattern, &star, &chunk);
-        (void)match_chunk(chunk, STR_EMPTY, &rest, &ok);
-    }
-    return ok;
-}
-
-bool glob_match(struct str pattern, struct str name, bool *matched, struct err *err)
-{
-    *matched = false;
-    while (pattern.n) {
-        bool star, ok = true;
-        struct str chunk, rest;
-        scan_chunk(&pattern, &star, &chunk);
-        if (star && chunk.n == 0) {
-            *matched = str_find_byte(name, '/') == STR_NPOS;
+    for (size_t i = 0; i < pattern.n; i++) {
+        char c = pattern.p[i];
+        if (c == '*' || c == '?' || c == '[' || c == '\\')
             return true;
-        }
-        bool hit = match_chunk(chunk, name, &rest, &ok) && (rest.n == 0 || pattern.n != 0);
-        for (size_t i = 0; ok && !hit && star && i < name.n && name.p[i] != '/'; i++)
-            hit = match_chunk(chunk, str_from(name, i + 1), &rest, &ok) && (rest.n == 0 || pattern.n != 0);
-        if (!ok)
-            return bad_pattern(err);
-        if (!hit)
-            return check_rest(pattern) || bad_pattern(err);
-        name = rest;
     }
-    *matched = name.n == 0;
-    return true;
-}
-
-static bool has_meta(struct str path)
-{
-    for (size_t i = 0; i < path.n; i++)
-        if (str_find_byte(STR("*?[\\"), path.p[i]) != STR_NPOS)
-            return true;
     return false;
 }
 
-/* The names in `dir` that match, as paths. A directory that cannot be read holds nothing. */
-static bool glob_dir(struct fs *fs, struct str dir, struct str pattern, struct buf *out, struct err *err)
+/* Appends the character at the front of *rest as a literal for fnmatch, and consumes it together
+ * with its backslash, if it has one. Returns false if there is no such character. */
+static bool translate_literal(struct str *rest, struct buf *out)
+{
+    size_t at = str_starts(*rest, STR("\\")) ? 1 : 0;
+    if (at == rest->n || rest->p[at] == '\0')
+        return false;
+
+    buf_byte(out, '\\');
+    buf_byte(out, rest->p[at]);
+    *rest = str_from(*rest, at + 1);
+    return true;
+}
+
+/* Converts one component to the syntax of fnmatch. Returns false if it is malformed, which fnmatch
+ * would not report. Every literal is escaped, so "[!a]" and "[[:alpha:]]" are ordinary sets, as
+ * they are in Prometheus. */
+static bool translate_component(struct str rest, struct buf *out)
+{
+    bool in_set = false;
+    buf_reset(out);
+
+    while (rest.n > 0) {
+        char c = rest.p[0];
+        if (!in_set && str_starts(rest, STR("[^"))) {
+            buf_c(out, "[!");
+            rest = str_from(rest, 2);
+            in_set = true;
+        } else if (in_set ? c == ']' || c == '-' : c == '[' || c == '*' || c == '?') {
+            buf_byte(out, c);
+            rest = str_from(rest, 1);
+            in_set = c == '[' || c == '-';
+        } else if (translate_literal(&rest, out)) {
+            continue;
+        } else {
+            return false;
+        }
+
+        /* A member must follow the start of a set and the hyphen of a range. */
+        if (in_set && (str_starts(rest, STR("]")) || str_starts(rest, STR("-"))))
+            return false;
+    }
+    return !in_set;
+}
+
+static bool check_pattern(struct str pattern, struct err *err)
+{
+    if (pattern.n > PATH_MAX)
+        return err_set(err, ERR_LIMIT, "pattern is longer than %d bytes", PATH_MAX);
+
+    struct buf scratch = { 0 };
+    struct str component;
+    size_t wildcards = 0;
+    bool valid = true;
+
+    while (valid && str_split(&pattern, '/', &component)) {
+        valid = translate_component(component, &scratch);
+        wildcards += has_wildcard(component);
+    }
+    buf_deinit(&scratch);
+
+    if (!valid)
+        return err_set(err, ERR_INVALID, "syntax error in pattern");
+    if (wildcards > WILDCARD_COMPONENTS_MAX)
+        return err_set(err, ERR_INVALID, "pattern has too many directories");
+    return true;
+}
+
+/* Removes the first entry from a list of NUL-terminated strings. */
+static bool next_entry(struct str *list, struct str *entry)
+{
+    return list->n > 0 && str_split(list, '\0', entry);
+}
+
+static void append_path(struct buf *list, struct str prefix, struct str name, struct str suffix)
+{
+    buf_str(list, prefix);
+    buf_str(list, name);
+    buf_str(list, suffix);
+    buf_byte(list, '\0');
+}
+
+/* Appends prefix + name + suffix to the list for each matching name in the directory `prefix`,
+ * which is empty or ends with a slash. A directory that cannot be read has no matches. */
+static void append_matches(struct fs *fs, struct str prefix, const char *fnmatch_pattern,
+                           struct str suffix, struct buf *list)
 {
     struct buf names = { 0 };
-    struct err ignored = { 0 };
-    bool ok = true;
-    if (fs->list(fs, dir, &names, &ignored)) {
+    struct err ignored;
+
+    /* The paths identify rule groups, so a doubled slash before a wildcard must not show. */
+    while (str_ends(prefix, STR("//")))
+        prefix.n--;
+
+    if (fs->list(fs, fs_dir_of(prefix), &names, &ignored)) {
         struct str rest = buf_view(&names), name;
-        while (ok && rest.n && str_split(&rest, '\0', &name)) {
-            bool matched;
-            if (name.n == 0)
-                continue;
-            ok = glob_match(pattern, name, &matched, err);
-            if (!ok || !matched)
-                continue;
-            if (!str_eq(dir, STR(".")))
-                buf_printf(out, str_ends(dir, STR("/")) ? "%.*s" : "%.*s/", STR_ARG(dir));
-            buf_str(out, name);
-            buf_byte(out, '\0');
+        while (next_entry(&rest, &name)) {
+            if (fnmatch(fnmatch_pattern, name.p, 0) == 0)
+                append_path(list, prefix, name, suffix);
         }
     }
     buf_deinit(&names);
-    return ok;
 }
 
-static bool glob_at(struct fs *fs, struct str pattern, unsigned depth, struct buf *out, struct err *err)
+/* Replaces each path in the list with its continuations by one component and the suffix. */
+static void expand_component(struct fs *fs, struct str component, struct str suffix,
+                             struct buf *list)
 {
-    bool matched;
-    if (!glob_match(pattern, STR_EMPTY, &matched, err))
-        return false;
-    if (depth > GLOB_DEPTH_MAX)
-        return err_set(err, ERR_LIMIT, "pattern has too many directories");
-    if (!fs)
-        return true;
-    if (!has_meta(pattern) && fs_exists(fs, pattern)) { /* a link to nothing is a name too: its folder lists it, below */
-        buf_str(out, pattern);
-        buf_byte(out, '\0');
-        return true;
-    }
-    struct str dir = fs_dir_of(pattern), file = fs_name_of(pattern);
-    if (!has_meta(dir))
-        return glob_dir(fs, dir, file, out, err);
-    if (str_eq(dir, pattern))
-        return bad_pattern(err);
+    struct buf next = { 0 }, translated = { 0 };
+    bool search = has_wildcard(component) && translate_component(component, &translated);
 
-    /* Every directory that `dir` names, then the files in it. */
-    struct buf dirs = { 0 };
-    bool ok = glob_at(fs, dir, depth + 1, &dirs, err);
-    struct str rest = buf_view(&dirs), one;
-    while (ok && rest.n && str_split(&rest, '\0', &one))
-        if (one.n)
-            ok = glob_dir(fs, one, file, out, err);
-    buf_deinit(&dirs);
-    return ok;
+    struct str rest = buf_view(list), prefix;
+    while (next_entry(&rest, &prefix)) {
+        if (search)
+            append_matches(fs, prefix, translated.p, suffix, &next);
+        else
+            append_path(&next, prefix, component, suffix);
+    }
+
+    buf_deinit(&translated);
+    buf_deinit(list);
+    *list = next;
 }
 
 bool glob_list(struct fs *fs, struct str pattern, struct buf *out, struct err *err)
 {
-    return glob_at(fs, pattern, 0, out, err);
+    if (!check_pattern(pattern, err))
+        return false;
+
+    /* An empty last component does not match the name of any directory entry. */
+    if (fs == NULL || pattern.n == 0 || (has_wildcard(pattern) && str_ends(pattern, STR("/"))))
+        return true;
+
+    /* Start with a list that holds the empty path. */
+    struct buf list = { 0 };
+    buf_byte(&list, '\0');
+
+    struct str component = STR_EMPTY;
+    for (struct str rest = pattern; str_split(&rest, '/', &component);) {
+        bool is_last = component.p + component.n == pattern.p + pattern.n;
+        expand_component(fs, component, is_last ? STR_EMPTY : STR("/"), &list);
+    }
+
+    /* A literal last component has not been looked up yet. */
+    bool listed = has_wildcard(component);
+    struct str rest = buf_view(&list), path;
+    while (next_entry(&rest, &path)) {
+        if (listed || fs_exists(fs, path))
+            append_path(out, path, STR_EMPTY, STR_EMPTY);
+    }
+    buf_deinit(&list);
+    return true;
 }

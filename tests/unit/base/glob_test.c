@@ -1,206 +1,154 @@
+/* File name patterns. The expected results follow from the syntax in base/glob.h. */
+#include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <setjmp.h>
 #include <stdint.h>
+
 #include <cmocka.h>
 
 #include "base/glob.h"
 #include "base/mem.h"
-#include "base/rng.h"
 #include "lib/memfs.h"
 
-#include <fnmatch.h>
-
-static void matches(const char *pattern, const char *name, bool want)
+static int create_files(void **state)
 {
-    bool matched;
-    struct err err = { 0 };
-    if (!glob_match(str_c(pattern), str_c(name), &matched, &err))
-        fail_msg("`%s`: %s", pattern, err.text);
-    if (matched != want)
-        fail_msg("`%s` %s `%s`", pattern, matched ? "matches" : "does not match", name);
-}
-
-static void refuses(const char *pattern, const char *name)
-{
-    bool matched;
-    struct err err = { 0 };
-    if (glob_match(str_c(pattern), str_c(name), &matched, &err))
-        fail_msg("`%s` was taken", pattern);
-    assert_string_equal(err.text, "syntax error in pattern");
-}
-
-/* The cases of Go's path/filepath match_test.go. */
-static void patterns_mean_what_go_says(void **state)
-{
-    (void)state;
-    static const struct {
-        const char *pattern, *name;
-        bool match;
-    } cases[] = {
-        { "abc", "abc", true },
-        { "*", "abc", true },
-        { "*c", "abc", true },
-        { "a*", "a", true },
-        { "a*", "abc", true },
-        { "a*", "ab/c", false },
-        { "a*/b", "abc/b", true },
-        { "a*/b", "a/c/b", false },
-        { "a*b*c*d*e*/f", "axbxcxdxe/f", true },
-        { "a*b*c*d*e*/f", "axbxcxdxexxx/f", true },
-        { "a*b*c*d*e*/f", "axbxcxdxe/xxx/f", false },
-        { "a*b*c*d*e*/f", "axbxcxdxexxx/fff", false },
-        { "a*b?c*x", "abxbbxdbxebxczzx", true },
-        { "a*b?c*x", "abxbbxdbxebxczzy", false },
-        { "ab[c]", "abc", true },
-        { "ab[b-d]", "abc", true },
-        { "ab[e-g]", "abc", false },
-        { "ab[^c]", "abc", false },
-        { "ab[^b-d]", "abc", false },
-        { "ab[^e-g]", "abc", true },
-        { "a\\*b", "a*b", true },
-        { "a\\*b", "ab", false },
-        { "a?b",
-          "a\xe2\x98\xba"
-          "b",
-          true },
-        { "a[^a]b",
-          "a\xe2\x98\xba"
-          "b",
-          true },
-        { "a???b",
-          "a\xe2\x98\xba"
-          "b",
-          false },
-        { "a[^a][^a][^a]b",
-          "a\xe2\x98\xba"
-          "b",
-          false },
-        { "[a-\xce\xb6]*", "\xce\xb1", true },
-        { "*[a-\xce\xb6]", "A", false },
-        { "a?b", "a/b", false },
-        { "a*b", "a/b", false },
-        { "[\\]a]", "]", true },
-        { "[\\-]", "-", true },
-        { "[x\\-]", "x", true },
-        { "[x\\-]", "-", true },
-        { "[x\\-]", "z", false },
-        { "[\\-x]", "a", false },
-        { "*x", "xxx", true },
-        { "", "", true },
-        { "", "a", false },
-        { "*", "", true },
+    static const char *const paths[] = {
+        "rules/db.yml",
+        "rules/.old.yml",
+        "rules/web1.yml",
+        "rules/web2.yaml",
+        "rules/größe.yml",
+        "teams/b/main.tmpl",
+        "teams/a/main.tmpl",
+        "teams/c/other.tmpl",
+        "odd/!",
+        "odd/*",
+        "odd/-",
+        "odd/]",
+        "odd/^",
+        "odd/a",
+        "odd/z",
     };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        matches(cases[i].pattern, cases[i].name, cases[i].match);
-    static const char *const bad[] = { "[]a]", "[-]", "[x-]", "[-x]", "\\", "[a-b-c]", "[", "[^", "[^bc", "a[" };
-    for (size_t i = 0; i < ARRAY_LEN(bad); i++)
-        refuses(bad[i], "a");
-    refuses("a[", "ab");
-    refuses("a[", "x");
-    refuses("a/b[", "x");
+    struct memfs *files = memfs_new();
+    for (size_t i = 0; i < ARRAY_LEN(paths); i++)
+        memfs_put(files, str_c(paths[i]), STR("x"));
+    *state = files;
+    return 0;
 }
 
-static void lists(struct fs *fs, const char *pattern, const char *want)
+static int free_files(void **state)
 {
-    struct buf out = { 0 };
+    memfs_free(*state);
+    return 0;
+}
+
+/* `expected` has a space after each path. */
+static void expect_paths(void **state, const char *pattern, const char *expected)
+{
+    struct buf paths = { 0 };
     struct err err = { 0 };
-    if (!glob_list(fs, str_c(pattern), &out, &err))
-        fail_msg("`%s`: %s", pattern, err.text);
-    for (size_t i = 0; i < out.n; i++)
-        if (out.p[i] == '\0')
-            out.p[i] = ' ';
-    assert_string_equal(out.p ? out.p : "", want);
-    buf_deinit(&out);
-}
+    if (!glob_list(memfs_fs(*state), str_c(pattern), &paths, &err))
+        fail_msg("%s: %s", pattern, err.text);
 
-static void globs_list_files_in_order(void **state)
-{
-    (void)state;
-    struct memfs *m = memfs_new();
-    static const char *const files[] = { "/t/b.tmpl", "/t/a.tmpl", "/t/c.txt", "/t/sub/x.tmpl", "/t/other/x.tmpl" };
-    for (size_t i = 0; i < ARRAY_LEN(files); i++)
-        memfs_put(m, str_c(files[i]), STR("x"));
-    struct fs *fs = memfs_fs(m);
-    lists(fs, "/t/*.tmpl", "/t/a.tmpl /t/b.tmpl ");
-    lists(fs, "/t/*/x.tmpl", "/t/other/x.tmpl /t/sub/x.tmpl ");
-    lists(fs, "/t/c.txt", "/t/c.txt ");
-    lists(fs, "/t/none", "");
-    lists(fs, "/nowhere/*", "");
-    struct buf out = { 0 };
-    struct err err = { 0 };
-    assert_false(glob_list(NULL, STR("/t/[x"), &out, &err));
-    memfs_free(m);
-}
-
-/* Of these pieces, a pattern means the same to libc. */
-static void random_patterns_agree_with_fnmatch(void **state)
-{
-    (void)state;
-    static const char *const pieces[] = { "a", "b", "/", "*", "*", "?", "\\*", "\\[", "]", "[a]", "[*b]", "[a-b]", "[\\]-a]" };
-    struct rng rng;
-    rng_seed(&rng, 1);
-    for (int round = 0; round < 20000; round++) {
-        struct buf pattern = { 0 };
-        char name[6] = { 0 };
-        for (uint64_t n = 1 + rng_below(&rng, 4); n > 0; n--)
-            buf_c(&pattern, pieces[rng_below(&rng, ARRAY_LEN(pieces))]);
-        for (size_t i = 0, n = (size_t)rng_below(&rng, sizeof name); i < n; i++)
-            name[i] = "aaabb/*[]"[rng_below(&rng, 9)];
-        matches(pattern.p, name, fnmatch(pattern.p, name, FNM_PATHNAME) == 0);
-        buf_deinit(&pattern);
+    for (size_t i = 0; i < paths.n; i++) {
+        if (paths.p[i] == '\0')
+            paths.p[i] = ' ';
     }
+    assert_string_equal(buf_view(&paths).p, expected);
+    buf_deinit(&paths);
 }
 
-static void a_pattern_is_checked_to_its_end(void **state)
+static void wildcards_match_within_one_component(void **state)
 {
+    expect_paths(state, "rules/*.yml",
+                 "rules/.old.yml rules/db.yml rules/größe.yml rules/web1.yml ");
+    expect_paths(state, "rules/web?.y*ml", "rules/web1.yml rules/web2.yaml ");
+    expect_paths(state, "rules/grö*", "rules/größe.yml ");
+    expect_paths(state, "rules/db?.yml", "");
+    expect_paths(state, "*.yml", "");
+    expect_paths(state, "rules?db.yml", "");
+}
+
+static void sets_support_ranges_negation_and_escapes(void **state)
+{
+    expect_paths(state, "odd/[a-y]", "odd/a ");
+    expect_paths(state, "odd/[^!-a]", "odd/z ");
+    expect_paths(state, "odd/[!a]", "odd/! odd/a ");
+    expect_paths(state, "odd/[z^*]", "odd/* odd/^ odd/z ");
+    expect_paths(state, "odd/[\\]\\-]", "odd/- odd/] ");
+    expect_paths(state, "odd/[[:alpha:]]", "");
+    expect_paths(state, "\\odd/\\*", "odd/* ");
+}
+
+static void directories_expand_in_sorted_order(void **state)
+{
+    expect_paths(state, "teams/*/main.tmpl", "teams/a/main.tmpl teams/b/main.tmpl ");
+    expect_paths(state, "t*/[bc]/*", "teams/b/main.tmpl teams/c/other.tmpl ");
+    expect_paths(state, "???", "odd ");
+    expect_paths(state, "/???", "/odd ");
+    expect_paths(state, "rules//d*", "rules/db.yml ");
+    expect_paths(state, "teams/*/", "");
+    expect_paths(state, "missing/*", "");
+}
+
+static void literal_path_is_returned_unchanged_if_it_exists(void **state)
+{
+    expect_paths(state, "rules//db.yml", "rules//db.yml ");
+    expect_paths(state, "rules/missing.yml", "");
+    expect_paths(state, "", "");
+}
+
+static void malformed_pattern_is_rejected_without_a_file_system(void **state)
+{
+    static const char *const patterns[] = {
+        "rules/[0-9", "x*[^",    "web[].yml", "[^]",   "[0-]",        "[-9]",
+        "[0--9]",     "rules\\", "[0\\",      "[0/9]", "missing/*/[",
+    };
+    struct buf paths = { 0 };
+    struct err err = { 0 };
     (void)state;
-    static const char *const bad[] = { "[\\", "[a-", "[a-\\", "[\xff]", "[a", "*[", "x*y*\\", "x*[*y", "[a]\\" };
-    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
-        bool matched = true;
-        struct err err;
-        char *exact = mem_dup(bad[i], strlen(bad[i]));
-        assert_false(glob_match(str_of(exact, strlen(bad[i])), STR("a"), &matched, &err) || matched);
+
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
+        /* The copy has no NUL, so the sanitizer detects a read past its end. */
+        size_t n = strlen(patterns[i]);
+        char *exact = mem_dup(patterns[i], n);
+        if (glob_list(NULL, str_of(exact, n), &paths, &err))
+            fail_msg("%s was accepted", patterns[i]);
+        assert_string_equal(err.text, "syntax error in pattern");
         mem_free(exact);
     }
-    matches("[\uFFFD]", "\uFFFD", true);
+    assert_false(glob_list(NULL, STR("*\0x"), &paths, &err));
+    assert_true(glob_list(NULL, STR("rules/*"), &paths, &err));
+    assert_int_equal(paths.n, 0);
 }
 
-static void paths_begin_as_their_pattern_does_and_64_folders_may_be_patterns(void **state)
+static void pattern_depth_and_length_are_limited(void **state)
 {
-    (void)state;
-    struct memfs *m = memfs_new();
-    struct buf pattern = { 0 }, out = { 0 };
+    struct buf pattern = { 0 }, paths = { 0 };
     struct err err = { 0 };
-    memfs_put(m, STR("a/f"), STR("x"));
-    memfs_put(m, STR("b/*"), STR("x"));
-    memfs_put(m, STR("b/f"), STR("x"));
-    lists(memfs_fs(m), "?", "a b ");
-    lists(memfs_fs(m), "/[b]", "/b ");
-    lists(memfs_fs(m), "b/*", "b/* b/f ");
-    lists(memfs_fs(m), "\\b/\\*", "b/* ");
-    lists(memfs_fs(m), "*/f", "a/f b/f ");
-    lists(memfs_fs(m), "a//f", "a//f ");
-    lists(NULL, "a/*", "");
-    for (size_t i = 0; i <= 64; i++)
-        buf_c(&pattern, i ? "/*" : "*");
-    lists(memfs_fs(m), pattern.p, "");
+    for (size_t i = 0; i < 65; i++)
+        buf_c(&pattern, "/*");
+    expect_paths(state, pattern.p, "");
+
     buf_c(&pattern, "/*");
-    assert_false(glob_list(memfs_fs(m), buf_view(&pattern), &out, &err));
+    assert_false(glob_list(memfs_fs(*state), buf_view(&pattern), &paths, &err));
     assert_string_equal(err.text, "pattern has too many directories");
-    assert_false(glob_list(memfs_fs(m), STR("[a/]/f"), &out, &err));
+
+    buf_fill(&pattern, '/', 4096);
+    assert_false(glob_list(memfs_fs(*state), buf_view(&pattern), &paths, &err));
+    assert_int_equal(err.code, ERR_LIMIT);
     buf_deinit(&pattern);
-    memfs_free(m);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(patterns_mean_what_go_says),
-        cmocka_unit_test(globs_list_files_in_order),
-        cmocka_unit_test(random_patterns_agree_with_fnmatch),
-        cmocka_unit_test(a_pattern_is_checked_to_its_end),
-        cmocka_unit_test(paths_begin_as_their_pattern_does_and_64_folders_may_be_patterns),
+        cmocka_unit_test(wildcards_match_within_one_component),
+        cmocka_unit_test(sets_support_ranges_negation_and_escapes),
+        cmocka_unit_test(directories_expand_in_sorted_order),
+        cmocka_unit_test(literal_path_is_returned_unchanged_if_it_exists),
+        cmocka_unit_test(malformed_pattern_is_rejected_without_a_file_system),
+        cmocka_unit_test(pattern_depth_and_length_are_limited),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, create_files, free_files);
 }
