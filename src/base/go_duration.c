@@ -1,156 +1,145 @@
-/* Sums are kept in unsigned 64-bit nanoseconds with every step checked; fractions are taken digit by digit while they fit, and the
- * rest is cut. */
+/* Parses and formats durations in the syntax of Go programs, such as "1h30m" and "-1.5s".
+ *
+ *     duration = [ "+" | "-" ] ( "0" | term { term } )
+ *     term     = ( digits [ "." [ digits ] ] | "." digits ) unit
+ *
+ * The parser uses integer arithmetic only. It adds the terms in 128 bits, which they cannot
+ * overflow, and checks the range of the sum. */
 #include "base/go_duration.h"
 
 #include "base/num.h"
 
-enum { NS_PER_MS = 1000000 };
-#define NS_PER_S UINT64_C(1000000000)
-#define NS_LIMIT (UINT64_C(1) << 63)
+#define MICROSECOND_NS UINT64_C(1000)
+#define MILLISECOND_NS (1000 * MICROSECOND_NS)
+#define SECOND_NS      (1000 * MILLISECOND_NS)
+#define MINUTE_NS      (60 * SECOND_NS)
+#define HOUR_NS        (60 * MINUTE_NS)
 
-static size_t count_digits(struct str s)
-{
-    size_t n = 0;
-    while (n < s.n && ascii_is_digit(s.p[n]))
-        n++;
-    return n;
-}
+/* The absolute value of INT64_MIN. */
+#define MAGNITUDE_MAX (UINT64_C(1) << 63)
 
-static bool read_unit(struct str name, bool long_units, uint64_t *ns)
+/* The formatter uses the first four entries, which must stay in descending order. */
+static const struct unit {
+    struct str symbol;
+    uint64_t ns;
+} units[] = {
+    { STR_INIT("s"), SECOND_NS },
+    { STR_INIT("ms"), MILLISECOND_NS },
+    { STR_INIT("\u00b5s"), MICROSECOND_NS }, /* micro sign */
+    { STR_INIT("ns"), 1 },
+    { STR_INIT("us"), MICROSECOND_NS },
+    { STR_INIT("\u03bcs"), MICROSECOND_NS }, /* Greek letter mu */
+    { STR_INIT("m"), MINUTE_NS },
+    { STR_INIT("h"), HOUR_NS },
+    { STR_INIT("d"), 24 * HOUR_NS },
+    { STR_INIT("w"), 7 * 24 * HOUR_NS },
+};
+
+/* The parts of one term. Each may be empty. */
+struct term {
+    struct str whole, fraction, unit;
+};
+
+/* Removes one term from the front of *rest. It consumes at least one byte if there is one. */
+static struct term split_term(struct str *rest)
 {
-    static const struct {
-        const char *name;
-        uint64_t ns;
-    } units[] = {
-        { "ns", 1 }, { "us", 1000 }, { "\xC2\xB5s", 1000 }, { "\xCE\xBCs", 1000 }, { "ms", NS_PER_MS },
-        { "s", NS_PER_S }, { "m", 60 * NS_PER_S }, { "h", 3600 * NS_PER_S },
-        { "d", 24 * 3600 * NS_PER_S }, { "w", 7 * 24 * 3600 * NS_PER_S },
-    };
-    const size_t count = ARRAY_LEN(units) - (long_units ? 0 : 2);
-    for (size_t i = 0; i < count; i++)
-        if (str_eq(name, str_c(units[i].name))) {
-            *ns = units[i].ns;
-            return true;
+    struct term term = { STR_EMPTY, STR_EMPTY, STR_EMPTY };
+    struct str *part = &term.whole;
+
+    for (; rest->n > 0; *rest = str_from(*rest, 1)) {
+        char c = rest->p[0];
+        if (c == '.' && part == &term.whole) {
+            part = &term.fraction;
+            continue;
         }
-    return false;
+        if (c == '.' || (ascii_is_digit(c) && part == &term.unit))
+            break;
+
+        if (!ascii_is_digit(c))
+            part = &term.unit;
+        *part = str_of(rest->p - part->n, part->n + 1);
+    }
+    return term;
 }
 
-/* Digits behind the point: the number they make and what to divide it by. Digits past 63 bits are dropped. */
-static void read_fraction(struct str digits, uint64_t *v, double *scale)
+/* Returns the length of a unit in nanoseconds, or 0 if the symbol is unknown. */
+static uint64_t unit_length_ns(struct str symbol)
 {
-    *v = 0;
-    *scale = 1;
-    for (size_t i = 0; i < digits.n; i++) {
-        if (*v > (NS_LIMIT - 1) / 10)
-            return;
-        uint64_t next = *v * 10 + (uint64_t)(digits.p[i] - '0');
-        if (next > NS_LIMIT)
-            return;
-        *v = next;
-        *scale *= 10;
+    for (size_t i = 0; i < ARRAY_LEN(units); i++) {
+        if (str_eq(symbol, units[i].symbol))
+            return units[i].ns;
     }
+    return 0;
 }
 
-/* One number with its unit, cut off the front. */
-static enum go_duration_fault read_part(struct str *rest, bool long_units, uint64_t *ns, struct str *unit)
+/* Returns 0.<digits> units in whole nanoseconds, by Horner's method from the last digit.
+ *
+ * The value is rounded up to picoseconds before it is truncated. A repeating decimal such as
+ * 0.3333333333333333h therefore yields 20 minutes instead of one nanosecond less. */
+static uint64_t fraction_ns(struct str digits, uint64_t unit_ns)
 {
-    uint64_t whole = 0, fraction = 0, unit_ns;
-    double scale = 1;
-    size_t n = count_digits(*rest), fraction_digits = 0;
-    if ((n && !num_parse_u64(str_sub(*rest, 0, n), 10, &whole)) || whole > NS_LIMIT)
-        return GO_DURATION_INVALID;
-    *rest = str_from(*rest, n);
-    if (str_starts(*rest, STR("."))) {
-        *rest = str_from(*rest, 1);
-        fraction_digits = count_digits(*rest);
-        read_fraction(str_sub(*rest, 0, fraction_digits), &fraction, &scale);
-        *rest = str_from(*rest, fraction_digits);
-    }
-    if (n == 0 && fraction_digits == 0)
-        return GO_DURATION_INVALID;
-    for (n = 0; n < rest->n && rest->p[n] != '.' && !ascii_is_digit(rest->p[n]);)
-        n++;
-    *unit = str_sub(*rest, 0, n);
-    *rest = str_from(*rest, n);
-    if (n == 0)
-        return GO_DURATION_NO_UNIT;
-    if (!read_unit(*unit, long_units, &unit_ns))
-        return GO_DURATION_UNKNOWN_UNIT;
-    if (whole > NS_LIMIT / unit_ns)
-        return GO_DURATION_INVALID;
-    *ns = whole * unit_ns;
-    if (fraction > 0)
-        *ns += (uint64_t)((double)fraction * ((double)unit_ns / scale));
-    return *ns <= NS_LIMIT ? GO_DURATION_OK : GO_DURATION_INVALID;
+    uint64_t ps = 0;
+    for (size_t i = digits.n; i-- > 0;)
+        ps = (ps + (uint64_t)(digits.p[i] - '0') * unit_ns * 1000 + 9) / 10;
+    return ps / 1000;
 }
 
-enum go_duration_fault go_duration_read(struct str text, bool long_units, int64_t *ns, struct str *unit)
+enum go_duration_fault go_duration_read(struct str text, bool long_units, int64_t *ns,
+                                        struct str *unit)
 {
-    struct str rest = text;
-    bool negative = str_starts(rest, STR("-"));
-    if (negative || str_starts(rest, STR("+")))
-        rest = str_from(rest, 1);
-    if (str_eq(rest, STR("0"))) {
-        *ns = 0;
-        return GO_DURATION_OK;
-    }
-    uint64_t total = 0, part = 0;
-    while (rest.n > 0) {
-        enum go_duration_fault fault = read_part(&rest, long_units, &part, unit);
-        if (fault)
-            return fault;
-        total += part;
-        if (total > NS_LIMIT)
+    bool negative = str_starts(text, STR("-"));
+    struct str rest = str_from(text, negative || str_starts(text, STR("+")) ? 1 : 0);
+    if (str_eq(rest, STR("0")))
+        rest = STR("0s");
+
+    unsigned __int128 sum_ns = 0;
+    do {
+        struct term term = split_term(&rest);
+        uint64_t whole = 0, unit_ns = unit_length_ns(term.unit);
+        bool has_number = term.whole.n > 0
+                              ? num_parse_u64(term.whole, 10, &whole) && whole <= MAGNITUDE_MAX
+                              : term.fraction.n > 0;
+        if (!has_number)
             return GO_DURATION_INVALID;
-    }
-    if (text.n <= (size_t)(negative || str_starts(text, STR("+"))) || (total == NS_LIMIT && !negative))
-        return GO_DURATION_INVALID;
-    *ns = (int64_t)(negative ? 0 - total : total);
-    return GO_DURATION_OK;
-}
+        if (unit_ns == 0 || (unit_ns > HOUR_NS && !long_units)) {
+            *unit = term.unit;
+            return term.unit.n > 0 ? GO_DURATION_UNKNOWN_UNIT : GO_DURATION_NO_UNIT;
+        }
+        sum_ns += (unsigned __int128)whole * unit_ns + fraction_ns(term.fraction, unit_ns);
+    } while (rest.n > 0 && sum_ns <= MAGNITUDE_MAX);
 
-/* v / 10^digits without trailing zeros. */
-static void write_decimal(struct buf *b, uint64_t v, int digits)
-{
-    uint64_t unit = 1;
-    for (int i = 0; i < digits; i++)
-        unit *= 10;
-    buf_u64(b, v / unit);
-    v %= unit;
-    if (v == 0)
-        return;
-    buf_byte(b, '.');
-    while (v > 0) {
-        unit /= 10;
-        buf_byte(b, (char)('0' + v / unit));
-        v %= unit;
-    }
+    if (sum_ns > (negative ? MAGNITUDE_MAX : MAGNITUDE_MAX - 1))
+        return GO_DURATION_INVALID;
+    *ns = (int64_t)(negative ? -(__int128)sum_ns : (__int128)sum_ns);
+    return GO_DURATION_OK;
 }
 
 void go_duration_write(struct buf *b, int64_t ns)
 {
-    if (ns == 0) {
-        buf_c(b, "0s");
-        return;
-    }
+    uint64_t magnitude = ns < 0 ? -(uint64_t)ns : (uint64_t)ns;
     if (ns < 0)
         buf_byte(b, '-');
-    uint64_t left = ns < 0 ? 0 - (uint64_t)ns : (uint64_t)ns;
-    if (left < NS_PER_S) {
-        int digits = left < 1000 ? 0 : left < NS_PER_MS ? 3 : 6;
-        write_decimal(b, left, digits);
-        buf_c(b, digits == 0 ? "ns" : digits == 3 ? "\xC2\xB5s" : "ms");
-        return;
-    }
-    uint64_t minutes = left / (60 * NS_PER_S);
-    if (minutes >= 60) {
-        buf_u64(b, minutes / 60);
+
+    if (magnitude >= HOUR_NS) {
+        buf_u64(b, magnitude / HOUR_NS);
         buf_byte(b, 'h');
     }
-    if (minutes > 0) {
-        buf_u64(b, minutes % 60);
+    if (magnitude >= MINUTE_NS) {
+        buf_u64(b, magnitude % HOUR_NS / MINUTE_NS);
         buf_byte(b, 'm');
     }
-    write_decimal(b, left % (60 * NS_PER_S), 9);
-    buf_byte(b, 's');
+
+    /* The last term is in seconds, or in the largest unit that a shorter duration fills. */
+    const struct unit *unit = units;
+    while (magnitude > 0 && magnitude < unit->ns)
+        unit++;
+    buf_u64(b, magnitude % MINUTE_NS / unit->ns);
+
+    /* Long division produces the decimals and ends after the last one that is not zero. */
+    uint64_t remainder = magnitude % unit->ns;
+    if (remainder > 0)
+        buf_byte(b, '.');
+    for (; remainder > 0; remainder = remainder * 10 % unit->ns)
+        buf_byte(b, (char)('0' + remainder * 10 / unit->ns));
+    buf_str(b, unit->symbol);
 }

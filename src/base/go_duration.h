@@ -1,5 +1,6 @@
-/* Durations as Go's time package writes and reads them, in ns: "1h30m", "1.5s", "100ms". Everything that reads such a text does it
- * here; model/duration.h words the errors. Pure; any thread. Upstream: time.ParseDuration, Duration.String. */
+/* Durations in the syntax of Go programs: "1h30m", "1.5s", "100ms". Command-line flags and some
+ * configuration fields use it. model/duration.h wraps the parser with error messages. Both
+ * functions may be called on any thread. */
 #ifndef TOCSIN_BASE_GO_DURATION_H
 #define TOCSIN_BASE_GO_DURATION_H
 
@@ -11,8 +12,12 @@
 
 enum go_duration_fault { GO_DURATION_OK, GO_DURATION_INVALID, GO_DURATION_NO_UNIT, GO_DURATION_UNKNOWN_UNIT };
 
-/* `long_units`: "d" and "w" too, as on command lines. *unit: the unknown one. */
+/* Parses a duration into nanoseconds. The units are ns, us (or µs), ms, s, m and h, and also d and
+ * w if long_units is true. Sets *ns only on success. For GO_DURATION_UNKNOWN_UNIT, *unit is the
+ * offending slice of the text. A value outside int64_t is GO_DURATION_INVALID. */
 enum go_duration_fault go_duration_read(struct str text, bool long_units, int64_t *ns, struct str *unit);
-void go_duration_write(struct buf *b, int64_t ns); /* 3h30m0s, 1.5s, 100ms, 0s */
+
+/* Appends the canonical text of a duration: "3h30m0s", "1.5s", "100ms" or "0s". */
+void go_duration_write(struct buf *b, int64_t ns);
 
 #endif

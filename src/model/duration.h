@@ -1,10 +1,11 @@
-/* Durations as text, in the two dialects the peers use.
+/* Parses and formats durations in two syntaxes. All functions may be called on any thread.
  *
- * Prometheus's (configuration, rules, range selectors): integers with the units y w d h m s ms in falling order, each at
- * most once; "0" alone is zero. In ms. Printed with years and weeks only when nothing is left over: 90d, 2w, 1m30s, 0s.
- * Go's (flags, a few receiver fields, templates; written by base/go_duration.h): decimals with h m s ms us µs ns in any order and a sign. In ns.
+ * Prometheus durations appear in configuration files, rules and range selectors, and are held in
+ * milliseconds. They consist of integers with the units y, w, d, h, m, s and ms, in that order and
+ * each at most once. "0" needs no unit.
  *
- * Upstream: prometheus/common model/time.go, Go time.ParseDuration and Duration.String. Pure; any thread. */
+ * Go durations appear in flags, templates and a few receiver fields, and are held in nanoseconds.
+ * They allow a sign, decimals and any order of units; see base/go_duration.h. */
 #ifndef TOCSIN_MODEL_DURATION_H
 #define TOCSIN_MODEL_DURATION_H
 
@@ -19,17 +20,20 @@
 /* The longest duration that upstream's int64 of nanoseconds holds, about 292 years, in ms. */
 #define DURATION_MS_MAX INT64_C(9223372036854)
 
-/* ERR_INVALID: "empty duration string", "not a valid duration string: \"x\"", "unknown unit \"u\" in duration \"x\"",
- * "duration out of range". */
+/* Parses a Prometheus duration. Fails with ERR_INVALID, leaving *ms unchanged, if the text is
+ * malformed or exceeds DURATION_MS_MAX. The messages are those that Prometheus returns. */
 MUST_CHECK bool duration_parse(struct str text, int64_t *ms, struct err *err);
-/* As duration_parse, with an optional leading '-' (rule offsets, PromQL). */
+
+/* Like duration_parse(), with an optional leading '-'. */
 MUST_CHECK bool duration_parse_signed(struct str text, int64_t *ms, struct err *err);
+
+/* Appends the canonical text of a Prometheus duration: "90d", "2w", "1m30s" or "0s". */
 void duration_write(struct buf *b, int64_t ms);
 
-/* ERR_INVALID: "time: invalid duration \"x\"", "time: missing unit in duration \"x\"",
- * "time: unknown unit \"u\" in duration \"x\"" (quoted as Go's time package quotes). */
+/* Parses a Go duration. Fails with ERR_INVALID and a message that starts with "time: ". */
 MUST_CHECK bool go_duration_parse(struct str text, int64_t *ns, struct err *err);
-/* The same with days and weeks, as flags are read: "5d", "1w12h". */
+
+/* Like go_duration_parse(), and also accepts days and weeks: "5d", "1w12h". */
 MUST_CHECK bool flag_duration_parse(struct str text, int64_t *ns, struct err *err);
 
 #endif
