@@ -78,7 +78,7 @@ bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, st
     if (rfc3339_parse(s, t, offset_s))
         return in_range(*t, err);
     for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
-        if (!go_time_parse(str_c(layouts[i]), s, NULL, &parsed, err))
+        if (!go_time_parse(str_c(layouts[i]), s, &parsed, err))
             continue;
         *t = parsed.t;
         *offset_s = go_time_offset(&parsed).offset_s;

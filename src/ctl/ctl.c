@@ -249,7 +249,7 @@ bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out)
 
 bool ctl_parse_time(struct str s, struct go_time *t, struct err *err)
 {
-    return go_time_parse(GO_TIME_RFC3339, s, NULL, t, err);
+    return go_time_parse(GO_TIME_RFC3339, s, t, err);
 }
 
 static bool read_standard_input(struct buf *out, struct err *err)

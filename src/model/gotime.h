@@ -26,11 +26,12 @@ struct go_time {
 
 struct zone_offset go_time_offset(const struct go_time *t);
 void go_time_format(struct buf *b, struct str layout, const struct go_time *t);
-/* time.ParseInLocation: `in` is the zone of texts that name none and in which abbreviations are looked up (NULL: UTC).
- * The abbreviation of *out points into `text`. ERR_INVALID with Go's text:
- * `parsing time "v" as "layout": cannot parse "rest" as "element"`. */
-MUST_CHECK bool go_time_parse(struct str layout, struct str text, const struct zone *in, struct go_time *out,
-                              struct err *err);
+/* Parses a time according to a layout. A text without a numeric offset is read as UTC. The
+ * abbreviation in *out points into `text`, and out->zone is NULL.
+ *
+ * Fails with ERR_LIMIT if the layout or the text is longer than GO_TIME_LAYOUT_MAX, and otherwise
+ * with ERR_INVALID and a message that starts with `parsing time "<text>"`. */
+MUST_CHECK bool go_time_parse(struct str layout, struct str text, struct go_time *out, struct err *err);
 
 struct str go_month_name(int month);     /* 1..12; else "%!Month(n)" is the caller's business: the empty str */
 struct str go_weekday_name(int weekday); /* 0 Sunday .. 6 */

@@ -1,497 +1,451 @@
-/* TZif: a table of transitions and a rule for what comes after.
+/* Reads time zones from TZif files (RFC 8536) and looks up the offset at a given time.
  *
- *     header v1 | data v1 (32-bit, skipped) | header v2 | data v2 (64-bit) | \n rule \n
- *     data = times[timecnt] | type of each [timecnt] | types[typecnt]{offset, dst, name} | names[charcnt] | leap | std | ut
+ * A file lists the times at which the offset changed. From the last of them on, the POSIX TZ string
+ * in the footer applies, which describes daylight saving time as two yearly dates. A zone keeps a
+ * copy of the file and searches the big-endian tables in place. zone_parse() validates the tables
+ * once, so lookups cannot fail and need no lock. Leap second records are ignored, because Unix time
+ * does not count leap seconds.
  *
- * Looking up a time is a binary search for the last transition at or before it; behind the last one the rule decides.
- * Before the first one Go takes the first type that is not summer time, and so does this.
- *
- *   Z1  times ascend; every type number is below types_count; every name ends inside `names`.
- *   Z2  There is at least one transition: a zone without any gets one at the beginning of time.
- *   Z3  A zone never changes once made; only refs does.
- * Bounds: ZONE_BYTES_MAX of file; counts are checked against the bytes that are there before anything is read. */
+ * libc supports only one zone per process. cctz 2.3 computes wrong offsets for some zones, such as
+ * Europe/Lisbon, from files in the "slim" format that zic writes by default. */
 #include "model/timezone.h"
 
-#include "base/arena.h"
-#include "base/buf.h"
 #include "base/bytes.h"
 #include "base/mem.h"
 
 #include <stdatomic.h>
 
-enum { HEADER_BYTES = 44, TYPE_BYTES = 6, DAY_S = 86400, TYPES_MAX = 256, OFFSET_S_MAX = 7 * DAY_S };
+#define HOUR_S           3600
+#define DAY_S            86400
+#define OFFSET_HOURS_MAX 168
+#define LOCAL_ZONE_PATH  "/etc/localtime"
 
-#define FAR_S (INT64_C(1) << 55) /* past a billion years a summer is out of the question */
+/* Dates and weekdays of the Gregorian calendar repeat after 400 years. */
+#define CALENDAR_CYCLE_S (INT64_C(146097) * DAY_S)
 
-struct zone_type {
-    int32_t offset_s;
-    bool dst;
-    struct str name;
+#define HEADER_BYTES 44
+#define TYPE_BYTES   6 /* a 32-bit offset, a DST flag and the index of the abbreviation */
+
+/* The tables of one TZif data block (RFC 8536, section 3.2). */
+struct tables {
+    size_t time_bytes; /* 4 in the version 1 block, 8 in the second block */
+    size_t transition_count, type_count;
+    const uint8_t *transition_times, *transition_types, *types;
+    struct str abbreviations; /* NUL-terminated strings */
 };
 
-/* When summer time starts or ends in a year: POSIX's Jn, n and Mm.w.d, with a time of day. */
-struct rule_date {
-    enum { DATE_JULIAN, DATE_DAY, DATE_MONTH_WEEK } kind;
-    int day, week, month;
-    int32_t time_s;
+/* A yearly change between standard time and daylight saving time. */
+struct yearly_change {
+    enum {
+        DATE_WEEKDAY_OF_MONTH, /* Mm.w.d: weekday d of week w of month m; week 5 is the last */
+        DATE_WITHOUT_LEAP_DAY, /* Jn: day n from 1, not counting 29 February */
+        DATE_DAY_OF_YEAR,      /* n: day n from 0 */
+    } form;
+    int month, week, day;
+    int32_t time_s; /* since midnight, in the local time before the change */
 };
-struct rule {
-    bool there, has_dst;
-    struct zone_type std, dst;
-    struct rule_date start, end;
+
+/* A parsed TZ string. The fields after `standard` are valid if daylight.dst is set. */
+struct tz_rule {
+    struct zone_offset standard, daylight;
+    struct yearly_change daylight_start, daylight_end;
 };
 
 struct zone {
-    atomic_uint refs;
-    bool is_static;
+    atomic_size_t references;
     struct str name;
-    struct arena arena;
-    const int64_t *times;
-    const uint8_t *time_types;
-    size_t times_count;
-    const struct zone_type *types;
-    size_t types_count;
-    struct rule rule;
+    struct tables tables;
+    bool has_rule;
+    struct tz_rule rule;
+    char storage[]; /* the file followed by the name; the fields above point into it */
 };
 
-static const int64_t utc_times[] = { INT64_MIN };
-static const uint8_t utc_time_types[] = { 0 };
-static const struct zone_type utc_types[] = { { 0, false, STR_INIT("UTC") } };
-static struct zone utc_zone = {
-    .is_static = true,
+static struct zone utc = {
     .name = STR_INIT("UTC"),
-    .times = utc_times,
-    .time_types = utc_time_types,
-    .times_count = 1,
-    .types = utc_types,
-    .types_count = 1,
+    .has_rule = true,
+    .rule.standard.abbreviation = STR_INIT("UTC"),
 };
 
-struct zone *zone_utc(void)
+/* ---- TZ strings (POSIX.1-2017 section 8.3, with the extensions of RFC 8536 section 3.3.1) ---- */
+
+/* After a syntax error, scanning continues harmlessly and the caller checks `failed` once. */
+struct scanner {
+    struct str rest;
+    bool failed;
+};
+
+static bool scan_optional(struct scanner *s, char c)
 {
-    return &utc_zone;
+    bool present = s->rest.n > 0 && s->rest.p[0] == c;
+    s->rest = str_from(s->rest, present);
+    return present;
 }
 
-struct zone *zone_retain(struct zone *z)
+static void scan_required(struct scanner *s, char c)
 {
-    if (!z->is_static)
-        atomic_fetch_add_explicit(&z->refs, 1, memory_order_relaxed);
-    return z;
+    s->failed |= !scan_optional(s, c);
 }
 
-void zone_release(struct zone *z)
+static struct str scan_while(struct scanner *s, bool (*accept)(char))
 {
-    if (z == NULL || z->is_static || atomic_fetch_sub_explicit(&z->refs, 1, memory_order_acq_rel) != 1)
-        return;
-    arena_deinit(&z->arena);
-    mem_free(z);
+    struct str run = str_of(s->rest.p, 0);
+    while (run.n < s->rest.n && accept(run.p[run.n]))
+        run.n++;
+    s->rest = str_from(s->rest, run.n);
+    return run;
 }
 
-struct str zone_name(const struct zone *z)
+static int scan_number(struct scanner *s, int min, int max)
 {
-    return z != NULL ? z->name : utc_zone.name;
+    struct str digits = scan_while(s, ascii_is_digit);
+    int value = 0;
+    for (size_t i = 0; i < digits.n && value <= max; i++)
+        value = value * 10 + (digits.p[i] - '0');
+    s->failed |= digits.n == 0 || value < min || value > max;
+    return value;
 }
 
-static struct zone *zone_new(struct str name)
+/* Scans [+|-]hh[:mm[:ss]] and returns seconds. */
+static int32_t scan_clock(struct scanner *s)
 {
-    struct zone *z = MEM_NEW(struct zone);
-    atomic_init(&z->refs, 1);
-    arena_init(&z->arena, ARENA_NO_LIMIT);
-    z->name = arena_str(&z->arena, name);
-    return z;
+    int sign = !scan_optional(s, '+') && scan_optional(s, '-') ? -1 : 1;
+    int32_t seconds = scan_number(s, 0, OFFSET_HOURS_MAX) * HOUR_S;
+    for (int unit_s = 60; unit_s > 0 && scan_optional(s, ':'); unit_s /= 60)
+        seconds += scan_number(s, 0, 59) * unit_s;
+    return sign * seconds;
 }
 
-/* The rule, POSIX's TZ: CET-1CEST,M3.5.0,M10.5.0/3 */
-
-static bool take(struct str *s, char c)
+static bool is_quoted_abbreviation_char(char c)
 {
-    if (s->n == 0 || s->p[0] != c)
-        return false;
-    *s = str_from(*s, 1);
-    return true;
+    return ascii_is_alnum(c) || c == '+' || c == '-';
 }
 
-static bool take_number(struct str *s, int low, int high, int *v)
+/* Scans "CET" or "<+03>". */
+static struct str scan_abbreviation(struct scanner *s)
 {
-    size_t n = 0;
-    *v = 0;
-    while (n < s->n && ascii_is_digit(s->p[n])) {
-        *v = *v * 10 + (s->p[n++] - '0');
-        if (*v > high)
-            return false;
-    }
-    *s = str_from(*s, n);
-    return n > 0 && *v >= low;
+    bool quoted = scan_optional(s, '<');
+    struct str name = scan_while(s, quoted ? is_quoted_abbreviation_char : ascii_is_alpha);
+    s->failed |= quoted ? !scan_optional(s, '>') : name.n < 3;
+    return name;
 }
 
-/* CEST or <+03> */
-static bool take_zone_name(struct str *s, struct str *name)
+/* Scans ",date[/time]". */
+static struct yearly_change scan_change(struct scanner *s)
 {
-    size_t n = 0;
-    if (take(s, '<')) {
-        n = str_find_byte(*s, '>');
-        if (n == STR_NPOS)
-            return false;
-        *name = str_sub(*s, 0, n);
-        *s = str_from(*s, n + 1);
-        return true;
-    }
-    while (n < s->n && !ascii_is_digit(s->p[n]) && strchr(",-+", s->p[n]) == NULL)
-        n++;
-    *name = str_sub(*s, 0, n);
-    *s = str_from(*s, n);
-    return n >= 3;
-}
+    struct yearly_change change = { .form = DATE_DAY_OF_YEAR };
+    scan_required(s, ',');
 
-/* [+-]h[h[h]][:mm[:ss]], up to a week as RFC 8536 allows. */
-static bool take_offset(struct str *s, int32_t *seconds)
-{
-    bool negative = take(s, '-');
-    if (!negative)
-        (void)take(s, '+');
-    int h, m = 0, sec = 0;
-    if (!take_number(s, 0, 24 * 7, &h))
-        return false;
-    if (take(s, ':')) {
-        if (!take_number(s, 0, 59, &m))
-            return false;
-        if (take(s, ':') && !take_number(s, 0, 59, &sec))
-            return false;
-    }
-    *seconds = h * 3600 + m * 60 + sec;
-    if (negative)
-        *seconds = -*seconds;
-    return true;
-}
-
-static bool take_date(struct str *s, struct rule_date *d)
-{
-    *d = (struct rule_date){ .time_s = 2 * 3600 };
-    bool ok;
-    if (take(s, 'J')) {
-        d->kind = DATE_JULIAN;
-        ok = take_number(s, 1, 365, &d->day);
-    } else if (take(s, 'M')) {
-        d->kind = DATE_MONTH_WEEK;
-        ok = take_number(s, 1, 12, &d->month) && take(s, '.') && take_number(s, 1, 5, &d->week) && take(s, '.') &&
-             take_number(s, 0, 6, &d->day);
+    if (scan_optional(s, 'M')) {
+        change.form = DATE_WEEKDAY_OF_MONTH;
+        change.month = scan_number(s, 1, 12);
+        scan_required(s, '.');
+        change.week = scan_number(s, 1, 5);
+        scan_required(s, '.');
+        change.day = scan_number(s, 0, 6);
+    } else if (scan_optional(s, 'J')) {
+        change.form = DATE_WITHOUT_LEAP_DAY;
+        change.day = scan_number(s, 1, 365);
     } else {
-        d->kind = DATE_DAY;
-        ok = take_number(s, 0, 365, &d->day);
+        change.day = scan_number(s, 0, 365);
     }
-    return ok && (!take(s, '/') || take_offset(s, &d->time_s));
+
+    change.time_s = scan_optional(s, '/') ? scan_clock(s) : 2 * HOUR_S;
+    return change;
 }
 
-static bool rule_parse(struct str s, struct rule *rule)
+static bool at_end_of_field(const struct scanner *s)
 {
-    *rule = (struct rule){ 0 };
-    if (!take_zone_name(&s, &rule->std.name) || !take_offset(&s, &rule->std.offset_s))
+    return s->rest.n == 0 || s->rest.p[0] == ',';
+}
+
+/* Parses "std offset [dst [offset] [,start,end]]". The offsets count west of UTC. */
+static bool parse_rule(struct str text, struct tz_rule *rule)
+{
+    struct scanner s = { .rest = text };
+    rule->standard.abbreviation = scan_abbreviation(&s);
+    rule->standard.offset_s = -scan_clock(&s);
+    if (at_end_of_field(&s))
+        return !s.failed;
+
+    rule->daylight.dst = true;
+    rule->daylight.abbreviation = scan_abbreviation(&s);
+    rule->daylight.offset_s =
+        at_end_of_field(&s) ? rule->standard.offset_s + HOUR_S : -scan_clock(&s);
+
+    /* POSIX leaves the default dates open. The tz database uses those of the United States. */
+    if (s.rest.n == 0)
+        s.rest = STR(",M3.2.0,M11.1.0");
+    rule->daylight_start = scan_change(&s);
+    rule->daylight_end = scan_change(&s);
+    return !s.failed && s.rest.n == 0;
+}
+
+/* Returns the Unix time of a change in the given year. */
+static int64_t change_time(const struct yearly_change *change, int64_t year,
+                           const struct zone_offset *before)
+{
+    /* civil_to_unix() carries excess days into the following months. */
+    struct civil date = { .year = year, .month = 1, .day = change->day + 1 };
+
+    if (change->form == DATE_WITHOUT_LEAP_DAY) {
+        const int days_before_march = 31 + 28;
+        date.month = change->day > days_before_march ? 3 : 1;
+        date.day = change->day > days_before_march ? change->day - days_before_march : change->day;
+    } else if (change->form == DATE_WEEKDAY_OF_MONTH) {
+        /* Find the weekday among the seven days that begin at date.day. */
+        struct civil week_start;
+        date.month = change->month;
+        date.day = change->week < 5 ? 7 * change->week - 6 : days_in_month(year, date.month) - 6;
+        civil_from_unix(civil_to_unix(&date), 0, 0, &week_start);
+        date.day += (change->day - week_start.weekday + 7) % 7;
+    }
+    return civil_to_unix(&date) + change->time_s - before->offset_s;
+}
+
+/* Returns the offset that the most recent change selected. */
+static struct zone_offset rule_offset_at(const struct tz_rule *rule, int64_t unix_s)
+{
+    if (!rule->daylight.dst)
+        return rule->standard;
+
+    /* An equivalent time near the epoch keeps the arithmetic from overflowing. */
+    struct civil now;
+    unix_s %= CALENDAR_CYCLE_S;
+    civil_from_unix(unix_s, 0, 0, &now);
+
+    /* A change of the next year can fall into this UTC year. Search backwards from there. */
+    for (int64_t year = now.year + 1;; year--) {
+        int64_t start = change_time(&rule->daylight_start, year, &rule->standard);
+        int64_t end = change_time(&rule->daylight_end, year, &rule->daylight);
+        if (start <= unix_s && (end > unix_s || end < start))
+            return rule->daylight;
+        if (end <= unix_s)
+            return rule->standard;
+    }
+}
+
+/* ---- TZif data blocks ---- */
+
+static int64_t transition_time(const struct tables *t, size_t i)
+{
+    const uint8_t *p = t->transition_times + i * t->time_bytes;
+    return t->time_bytes == 8 ? (int64_t)get_be64(p) : (int32_t)get_be32(p);
+}
+
+static struct zone_offset local_time_type(const struct tables *t, size_t i)
+{
+    const uint8_t *p = t->types + i * TYPE_BYTES;
+    return (struct zone_offset){ .offset_s = (int32_t)get_be32(p),
+                                 .dst = p[4] != 0,
+                                 .abbreviation = str_c(t->abbreviations.p + p[5]) };
+}
+
+/* Locates the tables of the header and data block at the front of *rest, and consumes both. */
+static bool locate_tables(struct str *rest, size_t time_bytes, struct tables *t)
+{
+    if (rest->n < HEADER_BYTES || !str_starts(*rest, STR("TZif")))
         return false;
-    rule->std.offset_s = -rule->std.offset_s; /* the text says what to add to get UTC */
-    rule->there = true;
-    if (s.n == 0 || s.p[0] == ',')
-        return true;
-    rule->has_dst = rule->dst.dst = true;
-    if (!take_zone_name(&s, &rule->dst.name))
+
+    const uint8_t *header = (const uint8_t *)rest->p;
+    uint64_t indicators = (uint64_t)get_be32(header + 20) + get_be32(header + 24);
+    uint64_t leap_seconds = get_be32(header + 28);
+    uint64_t transitions = get_be32(header + 32);
+    uint64_t types = get_be32(header + 36);
+    uint64_t abbreviation_bytes = get_be32(header + 40);
+
+    uint64_t types_at = HEADER_BYTES + transitions * (time_bytes + 1);
+    uint64_t abbreviations_at = types_at + types * TYPE_BYTES;
+    uint64_t end =
+        abbreviations_at + abbreviation_bytes + leap_seconds * (time_bytes + 4) + indicators;
+    if (end > rest->n)
         return false;
-    rule->dst.offset_s = rule->std.offset_s + 3600;
-    if (s.n > 0 && s.p[0] != ',') {
-        if (!take_offset(&s, &rule->dst.offset_s))
-            return false;
-        rule->dst.offset_s = -rule->dst.offset_s;
-    }
-    if (s.n == 0)
-        s = STR(",M3.2.0,M11.1.0"); /* what tzcode takes for granted */
-    return take(&s, ',') && take_date(&s, &rule->start) && take(&s, ',') && take_date(&s, &rule->end) && s.n == 0;
-}
 
-/* Seconds from the start of the year, in UTC, given the offset in force before. */
-static int64_t rule_second(const struct rule_date *d, int64_t year, int32_t offset_s)
-{
-    int64_t day = d->day;
-    if (d->kind == DATE_JULIAN) { /* counts from 1 and knows no 29 February */
-        day -= 1;
-        if (year_is_leap(year) && d->day >= 60)
-            day++;
-    } else if (d->kind == DATE_MONTH_WEEK) {
-        struct civil first = { .year = year, .month = d->month, .day = 1 }, c;
-        civil_from_unix(civil_to_unix(&first), 0, 0, &c);
-        int length = days_in_month(year, d->month);
-        int64_t in_month = (d->day - c.weekday + 7) % 7;
-        for (int i = 1; i < d->week && in_month + 7 < length; i++)
-            in_month += 7;
-        day = c.yearday - 1 + in_month;
-    }
-    return day * DAY_S + d->time_s - offset_s;
-}
-
-static const struct zone_type *rule_at(const struct rule *rule, int64_t unix_s)
-{
-    if (!rule->has_dst || unix_s > FAR_S || unix_s < -FAR_S)
-        return &rule->std;
-    struct civil c;
-    civil_from_unix(unix_s, 0, 0, &c);
-    struct civil january = { .year = c.year, .month = 1, .day = 1 };
-    int64_t second = unix_s - civil_to_unix(&january);
-    int64_t start = rule_second(&rule->start, c.year, rule->std.offset_s);
-    int64_t end = rule_second(&rule->end, c.year, rule->dst.offset_s);
-    if (start <= end)
-        return second >= start && second < end ? &rule->dst : &rule->std;
-    return second >= end && second < start ? &rule->std : &rule->dst; /* the southern half: summer spans the new year */
-}
-
-/* The file */
-
-struct counts {
-    size_t ut, std, leap, times, types, chars;
-};
-
-static bool read_header(struct str s, char *version, struct counts *n)
-{
-    if (s.n < HEADER_BYTES || memcmp(s.p, "TZif", 4) != 0)
-        return false;
-    *version = s.p[4];
-    const char *p = s.p + 20;
-    *n = (struct counts){ get_be32(p), get_be32(p + 4), get_be32(p + 8), get_be32(p + 12), get_be32(p + 16),
-                          get_be32(p + 20) };
-    size_t most = ZONE_BYTES_MAX;
-    return n->ut <= most && n->std <= most && n->leap <= most && n->times <= most && n->types <= TYPES_MAX &&
-           n->chars <= most;
-}
-
-static size_t data_bytes(const struct counts *n, size_t time_bytes)
-{
-    return n->times * (time_bytes + 1) + n->types * TYPE_BYTES + n->chars + n->leap * (time_bytes + 4) + n->std + n->ut;
-}
-
-static bool read_types(struct zone *z, struct str types, struct str names, size_t count)
-{
-    struct zone_type *v = arena_alloc_array(&z->arena, count, sizeof *v);
-    names = arena_str(&z->arena, names);
-    for (size_t i = 0; i < count; i++) {
-        const char *p = types.p + i * TYPE_BYTES;
-        int32_t offset_s = (int32_t)get_be32(p);
-        size_t from = (unsigned char)p[5];
-        size_t length = from < names.n ? str_find_byte(str_from(names, from), '\0') : STR_NPOS;
-        if (length == STR_NPOS || offset_s > OFFSET_S_MAX || offset_s < -OFFSET_S_MAX)
-            return false;
-        v[i] = (struct zone_type){ offset_s, p[4] != 0, str_sub(names, from, length) };
-    }
-    z->types = v;
-    z->types_count = count;
+    *t = (struct tables){
+        .time_bytes = time_bytes,
+        .transition_count = transitions,
+        .type_count = types,
+        .transition_times = header + HEADER_BYTES,
+        .transition_types = header + types_at - transitions,
+        .types = header + types_at,
+        .abbreviations = str_sub(*rest, abbreviations_at, abbreviation_bytes),
+    };
+    *rest = str_from(*rest, end);
     return true;
 }
 
-static bool read_times(struct zone *z, struct str times, struct str time_types, size_t count, size_t time_bytes)
+/* Checks what lookups rely on: indexes in range, bounded offsets and ascending times. */
+static bool tables_valid(const struct tables *t)
 {
-    z->times = utc_times;
-    z->time_types = utc_time_types;
-    z->times_count = 1;
-    if (count == 0)
-        return true;
-    int64_t *v = arena_alloc_array(&z->arena, count, sizeof *v);
-    uint8_t *t = arena_alloc(&z->arena, count);
-    for (size_t i = 0; i < count; i++) {
-        const char *p = times.p + i * time_bytes;
-        v[i] = time_bytes == 8 ? (int64_t)get_be64(p) : (int32_t)get_be32(p);
-        t[i] = (uint8_t)time_types.p[i];
-        if (t[i] >= z->types_count || (i > 0 && v[i] <= v[i - 1]))
+    if (t->type_count == 0 || !str_ends(t->abbreviations, STR("\0")))
+        return false;
+
+    for (size_t i = 0; i < t->type_count; i++) {
+        const uint8_t *type = t->types + i * TYPE_BYTES;
+        int32_t offset_s = (int32_t)get_be32(type);
+        if (type[5] >= t->abbreviations.n || offset_s > OFFSET_HOURS_MAX * HOUR_S ||
+            offset_s < -OFFSET_HOURS_MAX * HOUR_S)
             return false;
     }
-    z->times = v;
-    z->time_types = t;
-    z->times_count = count;
+
+    for (size_t i = 0; i < t->transition_count; i++) {
+        if (t->transition_types[i] >= t->type_count ||
+            (i > 0 && transition_time(t, i) <= transition_time(t, i - 1)))
+            return false;
+    }
     return true;
 }
 
-static bool read_data(struct zone *z, struct str s, const struct counts *n, size_t time_bytes)
+/* Fills in the tables and the rule. A missing or malformed footer leaves the zone without a rule. */
+static bool parse_file(struct str file, struct zone *z)
 {
-    if (n->types == 0 || s.n < data_bytes(n, time_bytes))
+    struct str rest = file;
+    if (!locate_tables(&rest, 4, &z->tables))
         return false;
-    struct str times = str_sub(s, 0, n->times * time_bytes);
-    struct str time_types = str_sub(s, times.n, n->times);
-    struct str types = str_sub(s, times.n + n->times, n->types * TYPE_BYTES);
-    struct str names = str_sub(s, times.n + n->times + types.n, n->chars);
-    return read_types(z, types, names, n->types) && read_times(z, times, time_types, n->times, time_bytes);
+
+    bool is_version_1 = file.p[4] == '\0';
+    if (!is_version_1) {
+        if (!locate_tables(&rest, 8, &z->tables))
+            return false;
+
+        size_t length = str_find_byte(str_from(rest, 1), '\n');
+        z->has_rule = str_starts(rest, STR("\n")) && length != STR_NPOS &&
+                      parse_rule(str_sub(rest, 1, length), &z->rule);
+    }
+    return tables_valid(&z->tables);
 }
 
-/* "\nCET-1CEST,M3.5.0,M10.5.0/3\n"; a rule that cannot be read is none, as in Go. */
-static void read_footer(struct zone *z, struct str s)
-{
-    if (!take(&s, '\n'))
-        return;
-    size_t n = str_find_byte(s, '\n');
-    if (n != STR_NPOS && !rule_parse(arena_str(&z->arena, str_sub(s, 0, n)), &z->rule))
-        z->rule = (struct rule){ 0 };
-}
-
-static bool read_file(struct zone *z, struct str s)
-{
-    char version;
-    struct counts n;
-    if (!read_header(s, &version, &n))
-        return false;
-    s = str_from(s, HEADER_BYTES);
-    if (version == '\0')
-        return read_data(z, s, &n, 4);
-    if (s.n < data_bytes(&n, 4))
-        return false;
-    s = str_from(s, data_bytes(&n, 4));
-    if (!read_header(s, &version, &n))
-        return false;
-    s = str_from(s, HEADER_BYTES);
-    if (!read_data(z, s, &n, 8))
-        return false;
-    read_footer(z, str_from(s, data_bytes(&n, 8)));
-    return true;
-}
+/* ---- Loading and ownership ---- */
 
 struct zone *zone_parse(struct str name, struct str tzif, struct err *err)
 {
-    struct zone *z = zone_new(name);
-    if (tzif.n <= ZONE_BYTES_MAX && read_file(z, tzif))
-        return z;
-    zone_release(z);
+    if (tzif.n >= HEADER_BYTES && tzif.n <= ZONE_BYTES_MAX) {
+        struct zone *z = mem_alloc(sizeof *z + tzif.n + name.n + 1);
+        atomic_init(&z->references, 1);
+        memcpy(z->storage, tzif.p, tzif.n);
+        if (name.n > 0)
+            memcpy(z->storage + tzif.n, name.p, name.n);
+        z->name = str_of(z->storage + tzif.n, name.n);
+
+        if (parse_file(str_of(z->storage, tzif.n), z))
+            return z;
+        mem_free(z);
+    }
     err_set(err, ERR_CORRUPT, "malformed time zone information");
     return NULL;
 }
 
-static struct zone *load_file(struct fs *fs, struct str name, struct str path, struct err *err)
+/* Loads the file at directory + file as the zone `name`. */
+static struct zone *load_file(struct fs *fs, const char *directory, struct str file,
+                              struct str name, struct err *err)
 {
-    struct buf bytes = { 0 };
+    struct buf path = { 0 }, contents = { 0 };
     struct zone *z = NULL;
-    if (fs_read_file(fs, path, ZONE_BYTES_MAX, &bytes, err))
-        z = zone_parse(name, buf_view(&bytes), err);
-    buf_deinit(&bytes);
-    return z;
-}
+    buf_c(&path, directory);
+    buf_str(&path, file);
 
-static struct zone *load_named(struct fs *fs, struct str name, struct err *err)
-{
-    struct buf path = { 0 };
-    buf_c(&path, ZONE_DIR "/");
-    buf_str(&path, name);
-    struct zone *z = load_file(fs, name, buf_view(&path), err);
+    if (fs_read_file(fs, buf_view(&path), ZONE_BYTES_MAX, &contents, err))
+        z = zone_parse(name, buf_view(&contents), err);
+    else
+        err_set(err, ERR_INVALID, "unknown time zone %.*s", STR_ARG(name));
+
     buf_deinit(&path);
+    buf_deinit(&contents);
     return z;
 }
 
 struct zone *zone_load(struct fs *fs, struct str name, struct zone *local, struct err *err)
 {
-    if (name.n == 0 || str_eq(name, STR("UTC")))
-        return zone_utc();
     if (str_eq(name, STR("Local")))
-        return local != NULL ? zone_retain(local) : zone_utc();
-    if (str_contains(name, STR("..")) || name.p[0] == '/' || name.p[0] == '\\')
-        return err_set(err, ERR_INVALID, "time: invalid location name"), NULL;
-    struct err cause = { 0 };
-    struct zone *z = str_find_byte(name, '\0') == STR_NPOS ? load_named(fs, name, &cause) : NULL;
-    if (z != NULL)
-        return z;
-    if (cause.code == ERR_CORRUPT)
-        *err = cause;
-    else
-        err_set(err, ERR_INVALID, "unknown time zone %.*s", STR_ARG(name));
-    return NULL;
+        return local ? zone_retain(local) : &utc;
+    if (name.n == 0 || str_eq(name, utc.name))
+        return &utc;
+
+    /* Names come from templates, so they must not select a file outside the database. */
+    if (name.p[0] == '/' || name.p[0] == '\\' || str_contains(name, STR("..")) ||
+        str_contains(name, STR("\0"))) {
+        err_set(err, ERR_INVALID, "time: invalid location name");
+        return NULL;
+    }
+    return load_file(fs, ZONE_DIR "/", name, name, err);
 }
 
 struct zone *zone_load_local(struct fs *fs, bool tz_set, struct str tz_env)
 {
-    struct err ignored = { 0 };
-    struct zone *z = NULL;
-    if (!tz_set) {
-        z = load_file(fs, STR("Local"), STR("/etc/localtime"), &ignored);
-    } else {
-        struct str tz = str_starts(tz_env, STR(":")) ? str_from(tz_env, 1) : tz_env;
-        if (str_starts(tz, STR("/")))
-            z = load_file(fs, str_eq(tz, STR("/etc/localtime")) ? STR("Local") : tz, tz, &ignored);
-        else if (tz.n > 0 && !str_eq(tz, STR("UTC")) && !str_contains(tz, STR("..")))
-            z = load_named(fs, tz, &ignored);
-    }
-    return z != NULL ? z : zone_utc();
+    struct str source = STR(LOCAL_ZONE_PATH);
+    if (tz_set)
+        source = str_from(tz_env, str_starts(tz_env, STR(":")));
+
+    struct err ignored;
+    struct str name = str_eq(source, STR(LOCAL_ZONE_PATH)) ? STR("Local") : source;
+    struct zone *z = str_starts(source, STR("/")) ? load_file(fs, "", source, name, &ignored)
+                                                  : zone_load(fs, source, NULL, &ignored);
+    return z ? z : &utc;
 }
 
-/* Asking */
-
-/* Go's choice for times before the first transition. */
-static const struct zone_type *first_type(const struct zone *z)
+struct zone *zone_utc(void)
 {
-    bool first_used = false;
-    for (size_t i = 0; i < z->times_count; i++)
-        first_used = first_used || z->time_types[i] == 0;
-    if (!first_used)
-        return &z->types[0];
-    if (z->types[z->time_types[0]].dst)
-        for (size_t i = z->time_types[0]; i-- > 0;)
-            if (!z->types[i].dst)
-                return &z->types[i];
-    for (size_t i = 0; i < z->types_count; i++)
-        if (!z->types[i].dst)
-            return &z->types[i];
-    return &z->types[0];
+    return &utc;
 }
 
-static const struct zone_type *type_at(const struct zone *z, int64_t unix_s)
+struct zone *zone_retain(struct zone *z)
 {
-    ASSERT(z->times_count > 0);
-    if (unix_s < z->times[0])
-        return first_type(z);
-    size_t low = 0, high = z->times_count;
-    while (high - low > 1) {
-        size_t middle = low + (high - low) / 2;
-        if (z->times[middle] <= unix_s)
-            low = middle;
-        else
-            high = middle;
-    }
-    if (low + 1 == z->times_count && z->rule.there)
-        return rule_at(&z->rule, unix_s);
-    return &z->types[z->time_types[low]];
+    if (z != NULL && z != &utc)
+        atomic_fetch_add(&z->references, 1);
+    return z;
+}
+
+void zone_release(struct zone *z)
+{
+    if (z != NULL && z != &utc && atomic_fetch_sub(&z->references, 1) == 1)
+        mem_free(z);
+}
+
+/* ---- Lookups ---- */
+
+struct str zone_name(const struct zone *z)
+{
+    return z ? z->name : utc.name;
 }
 
 void zone_at(const struct zone *z, int64_t unix_s, struct zone_offset *out)
 {
-    const struct zone_type *type = type_at(z != NULL ? z : &utc_zone, unix_s);
-    *out = (struct zone_offset){ type->offset_s, type->dst, type->name };
+    z = z ? z : &utc;
+    const struct tables *t = &z->tables;
+
+    /* Count the transitions up to and including unix_s. */
+    size_t passed = 0;
+    for (size_t limit = t->transition_count; passed < limit;) {
+        size_t middle = (passed + limit) / 2;
+        if (transition_time(t, middle) <= unix_s)
+            passed = middle + 1;
+        else
+            limit = middle;
+    }
+
+    /* Type 0 applies before the first transition (RFC 8536, section 3.2). */
+    if (passed == t->transition_count && z->has_rule)
+        *out = rule_offset_at(&z->rule, unix_s);
+    else
+        *out = local_time_type(t, passed > 0 ? t->transition_types[passed - 1] : 0);
 }
 
 void zone_civil(const struct zone *z, struct wire_time t, struct civil *out)
 {
-    struct zone_offset o;
-    zone_at(z, t.s, &o);
-    civil_from_unix(t.s, t.ns, o.offset_s, out);
+    struct zone_offset offset;
+    zone_at(z, t.s, &offset);
+    civil_from_unix(t.s, t.ns, offset.offset_s, out);
 }
 
 struct wire_time zone_from_civil(const struct zone *z, const struct civil *c)
 {
-    struct civil in_utc = *c;
-    in_utc.offset_s = 0;
-    int64_t unix_s = civil_to_unix(&in_utc);
-    struct zone_offset o;
-    zone_at(z, unix_s, &o);
-    if (o.offset_s != 0) {
-        zone_at(z, unix_s - o.offset_s, &o);
-        unix_s -= o.offset_s;
+    /* The offset depends on the result. Starting from zero, the first round comes within a few
+     * hours of the result, and the second corrects for a transition in those hours. */
+    struct civil local = *c;
+    local.offset_s = 0;
+    for (int round = 0; round < 2; round++) {
+        struct zone_offset offset;
+        zone_at(z, civil_to_unix(&local), &offset);
+        local.offset_s = offset.offset_s;
     }
-    return wire_time_add_ns((struct wire_time){ unix_s, 0 }, c->ns);
-}
-
-bool zone_lookup_abbreviation(const struct zone *z, struct str abbreviation, int64_t unix_s, int32_t *offset_s)
-{
-    z = z != NULL ? z : &utc_zone;
-    const struct zone_type *any = NULL;
-    for (size_t i = 0; i < z->types_count; i++) {
-        const struct zone_type *type = &z->types[i];
-        if (!str_eq(type->name, abbreviation))
-            continue;
-        any = any != NULL ? any : type;
-        const struct zone_type *then = type_at(z, unix_s - type->offset_s);
-        if (str_eq(then->name, abbreviation)) {
-            *offset_s = then->offset_s;
-            return true;
-        }
-    }
-    if (any != NULL)
-        *offset_s = any->offset_s;
-    return any != NULL;
+    return wire_time_add_ns((struct wire_time){ civil_to_unix(&local), 0 }, c->ns);
 }

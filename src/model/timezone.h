@@ -1,10 +1,8 @@
-/* Time zones: what a clock on the wall shows at a Unix time, for as many zones as a configuration names. Read from
- * TZif data (RFC 8536, versions 1 to 4): 64-bit transitions, then the footer's POSIX rule for the years after the last
- * one. Upstream: Go time.LoadLocation.
+/* Time zones, read from the TZif files (RFC 8536) of the system's tz database.
  *
- * A zone is immutable and counted; zone_utc() is static and may be retained and released like any other. "Local" is
- * the zone of the process, which app loads once (zone_load_local) and passes on; NULL stands for UTC everywhere.
- * Thread: any. */
+ * A zone is immutable and reference counted, so all functions may be called on any thread. A
+ * function that returns a zone gives the caller one reference, to be dropped with zone_release().
+ * A NULL zone means UTC. Files are read only through the struct fs that the caller passes. */
 #ifndef TOCSIN_MODEL_TIMEZONE_H
 #define TOCSIN_MODEL_TIMEZONE_H
 
@@ -27,27 +25,40 @@ struct zone_offset {
     struct str abbreviation; /* "CEST", "+03"; valid as long as the zone */
 };
 
-/* The zone in these bytes; `name` is what zone_name() says. ERR_CORRUPT. */
+/* Creates a zone from the contents of a TZif file. Copies both arguments. Returns NULL with
+ * ERR_CORRUPT if the file is malformed or larger than ZONE_BYTES_MAX. */
 MUST_CHECK struct zone *zone_parse(struct str name, struct str tzif, struct err *err);
-/* "" and "UTC" are UTC, "Local" is `local` (NULL: UTC), anything else a file under ZONE_DIR. Names that leave the
- * directory are refused. ERR_INVALID "unknown time zone X". */
-MUST_CHECK struct zone *zone_load(struct fs *fs, struct str name, struct zone *local, struct err *err);
-/* The process's zone by Go's rules: tz_env is the TZ variable (tz_set false: not set, then /etc/localtime; empty or not
- * loadable: UTC). Never fails. zone_name() is "Local". */
+
+/* Loads a zone by name. "" and "UTC" select UTC, "Local" selects `local`, and any other name is a
+ * file below ZONE_DIR. Returns NULL with ERR_INVALID if the name is unknown or leaves the
+ * directory, or with the error of zone_parse(). */
+MUST_CHECK struct zone *zone_load(struct fs *fs, struct str name, struct zone *local,
+                                  struct err *err);
+
+/* Loads the zone of the process. If tz_set is true, tz_env is the TZ variable: a zone name or an
+ * absolute path, with an optional leading colon. Otherwise the zone is /etc/localtime, which is
+ * named "Local". Returns UTC if the zone cannot be loaded. */
 struct zone *zone_load_local(struct fs *fs, bool tz_set, struct str tz_env);
+
+/* Returns the static UTC zone. Retaining and releasing it have no effect. */
 struct zone *zone_utc(void);
 
+/* Add and drop a reference. Both accept NULL. */
 struct zone *zone_retain(struct zone *z);
-void zone_release(struct zone *z); /* NULL is fine */
+void zone_release(struct zone *z);
 
-struct str zone_name(const struct zone *z); /* NULL: "UTC" */
+/* Returns the name, which is valid as long as the zone. */
+struct str zone_name(const struct zone *z);
+
+/* Looks up the offset that applies at a Unix time in seconds. */
 void zone_at(const struct zone *z, int64_t unix_s, struct zone_offset *out);
-/* The civil time in the zone. */
+
+/* Converts an instant to the date and time of day in the zone. */
 void zone_civil(const struct zone *z, struct wire_time t, struct civil *out);
-/* Go's time.Date: c's fields (offset_s ignored, out-of-range fields carried) as a time in the zone. In a gap or an
- * overlap one of the two offsets is used, the one Go would use. */
+
+/* Converts a date and time of day in the zone to an instant. Ignores c->offset_s and carries fields
+ * that are out of range. A time that a transition skips or repeats is interpreted with one of the
+ * two adjacent offsets. */
 struct wire_time zone_from_civil(const struct zone *z, const struct civil *c);
-/* Offset of an abbreviation in the zone, preferring the one in force at unix_s; false if it has none of that name. */
-bool zone_lookup_abbreviation(const struct zone *z, struct str abbreviation, int64_t unix_s, int32_t *offset_s);
 
 #endif

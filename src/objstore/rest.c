@@ -68,7 +68,7 @@ int64_t rest_date_ms(struct str date)
 {
     struct go_time t;
     struct err ignored;
-    return go_time_parse(STR(DATE_LAYOUT), date, NULL, &t, &ignored) ? wire_time_to_ms(t.t) : 0;
+    return go_time_parse(STR(DATE_LAYOUT), date, &t, &ignored) ? wire_time_to_ms(t.t) : 0;
 }
 
 bool rest_refused(struct arena *a, int status, struct str body, struct err *err)

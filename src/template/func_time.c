@@ -50,7 +50,7 @@ FUNC(since)
 FUNC(must_to_date)
 {
     struct go_time t;
-    if (!go_time_parse(args[0].v.s, args[1].v.s, NULL, &t, err))
+    if (!go_time_parse(args[0].v.s, args[1].v.s, &t, err))
         return false;
     *out = tval_from_go_time(c->arena, &t);
     return true;

@@ -12,7 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct go_time t;
     struct err err;
     struct buf b = { .limit_bytes = 1024 * 1024 };
-    if (go_time_parse(layout, text, NULL, &t, &err))
+    if (go_time_parse(layout, text, &t, &err))
         go_time_format(&b, layout, &t);
     struct go_time now = { .t = { 1136239445, 123456789 } };
     go_time_format(&b, layout, &now);

@@ -23,7 +23,7 @@ int64_t post_retry_after(struct str value, wall_ms now)
     struct go_time t;
     struct err ignored;
     int64_t s;
-    if (go_time_parse(STR("Mon, 02 Jan 2006 15:04:05 GMT"), value, NULL, &t, &ignored))
+    if (go_time_parse(STR("Mon, 02 Jan 2006 15:04:05 GMT"), value, &t, &ignored))
         s = (wire_time_to_ms(t.t) - now) / 1000;
     else if (!num_parse_i64(value, 10, &s))
         return 0;

@@ -1,4 +1,4 @@
-/* Layouts and zones, as text. Results and errors are those of Go 1.26.
+/* Layouts and zones, as text. The results are snapshots; those of well-formed input agree with Go 1.26.
  *
  *     zone RULE --types=NAME:OFFSET[:dst],... --times=UNIX:TYPE,... [--v1]     the zone from here on, made of TZif bytes
  *     format LAYOUT UNIX.NS[:OFFSET[:NAME]]...
@@ -99,9 +99,8 @@ static void parse(void)
         struct buf b = { 0 };
         char *exact = memcpy(test_malloc(text.n + 1), text.p, text.n);
         exact[text.n] = '0'; /* what is read past the end makes a difference */
-        if (go_time_parse(scenario_bytes(1), str_of(exact, text.n), zone, &t, &err)) {
+        if (go_time_parse(scenario_bytes(1), str_of(exact, text.n), &t, &err)) {
             go_time_format(&b, STR("2006-01-02 15:04:05.999999999 -07:00:00 MST"), &t);
-            buf_c(&b, zone && t.zone == zone && !t.fixed ? ", in the zone" : "");
         } else {
             buf_str(&b, str_from(err_text(&err), strlen("parsing time ")));
         }

@@ -52,7 +52,7 @@ static void parse_is(const char *layout, const char *text, int64_t s, int32_t ns
 {
     struct go_time t;
     struct err err = { 0 };
-    if (!go_time_parse(str_c(layout), str_c(text), NULL, &t, &err))
+    if (!go_time_parse(str_c(layout), str_c(text), &t, &err))
         fail_msg("%s: %s", text, err.text);
     assert_int_equal(t.t.s, s);
     assert_int_equal(t.t.ns, ns);
@@ -90,7 +90,7 @@ static void errors_are_gos(void **state)
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct go_time t;
         struct err err = { 0 };
-        assert_false(go_time_parse(str_c(cases[i][0]), str_c(cases[i][1]), NULL, &t, &err));
+        assert_false(go_time_parse(str_c(cases[i][0]), str_c(cases[i][1]), &t, &err));
         assert_string_equal(err.text, cases[i][2]);
         assert_int_equal(err.code, ERR_INVALID);
     }
@@ -103,7 +103,7 @@ static void long_layouts_are_refused(void **state)
     buf_fill(&b, '1', GO_TIME_LAYOUT_MAX + 1);
     struct go_time t;
     struct err err = { 0 };
-    assert_false(go_time_parse(buf_view(&b), STR("1"), NULL, &t, &err));
+    assert_false(go_time_parse(buf_view(&b), STR("1"), &t, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     buf_deinit(&b);
 }
@@ -115,9 +115,9 @@ static void the_longest_text_is_read_and_what_is_no_month_or_day_has_no_name(voi
     struct go_time t;
     struct err err = { 0 };
     buf_fill(&b, 'x', GO_TIME_LAYOUT_MAX);
-    assert_true(go_time_parse(buf_view(&b), buf_view(&b), NULL, &t, &err));
+    assert_true(go_time_parse(buf_view(&b), buf_view(&b), &t, &err));
     buf_byte(&b, 'x');
-    assert_false(go_time_parse(STR("x"), buf_view(&b), NULL, &t, &err));
+    assert_false(go_time_parse(STR("x"), buf_view(&b), &t, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     assert_int_equal(go_month_name(0).n + go_month_name(13).n + go_weekday_name(-1).n + go_weekday_name(7).n, 0);
     buf_deinit(&b);

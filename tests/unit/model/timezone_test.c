@@ -151,19 +151,6 @@ static void civil_times_in_gaps_and_overlaps_follow_go(void **state)
     zone_release(z);
 }
 
-static void abbreviations_are_found(void **state)
-{
-    (void)state;
-    struct zone *z = berlin("CET-1CEST,M3.5.0,M10.5.0/3");
-    int32_t offset_s = 0;
-    assert_true(zone_lookup_abbreviation(z, STR("CEST"), 1720000000, &offset_s));
-    assert_int_equal(offset_s, 7200);
-    assert_true(zone_lookup_abbreviation(z, STR("LMT"), 1720000000, &offset_s));
-    assert_int_equal(offset_s, 3208);
-    assert_false(zone_lookup_abbreviation(z, STR("PST"), 1720000000, &offset_s));
-    zone_release(z);
-}
-
 static void damaged_files_are_refused_at_every_length(void **state)
 {
     (void)state;
@@ -365,7 +352,6 @@ int main(void)
         cmocka_unit_test(the_southern_summer_spans_the_new_year),
         cmocka_unit_test(odd_rules_are_read),
         cmocka_unit_test(civil_times_in_gaps_and_overlaps_follow_go),
-        cmocka_unit_test(abbreviations_are_found),
         cmocka_unit_test(damaged_files_are_refused_at_every_length),
         cmocka_unit_test(names_are_looked_up_as_go_does),
         cmocka_unit_test(no_zone_is_utc),
