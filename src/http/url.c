@@ -1,491 +1,468 @@
-/* URLs as Go's net/url (1.26, as a module of 1.25 gets it). The grammar is Go's, not the RFC's, because users' files and other programs' texts were
- * written against it: what it takes we take, what it refuses we refuse in its words.
+/* Parses, writes and resolves URLs (RFC 3986).
  *
- * U1  What part of a URL a byte may stand in unescaped is one table, in plain().
- * U2  raw_path is empty if escaping path gives back the text that was parsed; likewise raw_fragment. */
-#include "http/url.h"
+ * Parsing has two steps. split_reference() cuts the text into the five components of the RFC's
+ * appendix B, which cannot fail. Each component is then validated and decoded on its own.
+ *
+ * Validation is more lenient than the RFC, because configurations contain URLs with spaces,
+ * template braces, brackets and UTF-8. A path or fragment may contain any printable byte and is
+ * escaped when it is written. A query is passed through unchanged. A strict parser such as
+ * uriparser could be used only after splitting and escaping the text, which is most of the work.
+ *
+ * Error messages that users know from Prometheus and Alertmanager keep their wording. */
+#include "http/url_int.h"
 
 #include "base/utf8.h"
 #include "http/ip.h"
 
-#include <stdint.h>
+/* The bytes besides its own set that a path or fragment may contain and still be sent as given. */
+#define VERBATIM (URL_SUB_DELIMS | URL_BRACKETS | URL_PERCENT)
 
-enum part { PATH, SEGMENT, HOST, ZONE, USER, QUERY, FRAGMENT };
+/* ---- Splitting ---- */
 
-/* Go's shouldEscape, the other way round: may c stand unescaped in this part? */
-static bool plain(unsigned char c, enum part part)
+enum url_syntax {
+    SYNTAX_REFERENCE,      /* RFC 3986, section 4.1 */
+    SYNTAX_REQUEST_TARGET, /* RFC 9112, section 3.2: no fragment and no relative reference */
+};
+
+/* Slices of the input, without delimiters. The pointer of an absent component is NULL. */
+struct components {
+    struct str scheme, authority, path, query, fragment;
+};
+
+/* Shortens *s to the part before the first delimiter and returns the part after it. */
+static struct str split_off(struct str *s, char delimiter)
 {
-    static const char *const reserved[] = {
-        [PATH] = "$&+=,;:@/", [SEGMENT] = "$&+=:@", [HOST] = "$&+=,;:!()*'[]<>\"", [ZONE] = "$&+=,;:!()*'[]<>\"",
-        [USER] = "$&+=,;",    [QUERY] = "",         [FRAGMENT] = "$&+=,;:@/?!()*",
-    };
-    return ascii_is_alnum((char)c) || c == '-' || c == '_' || c == '.' || c == '~' || (c && strchr(reserved[part], c));
+    size_t at = str_find_byte(*s, delimiter);
+    if (at == STR_NPOS)
+        return (struct str){ 0 };
+
+    struct str tail = str_from(*s, at + 1);
+    s->n = at;
+    return tail;
 }
 
-static void escape(struct buf *b, struct str s, enum part part)
+static bool is_scheme(struct str s)
 {
-    static const char hex[] = "0123456789ABCDEF";
-    size_t from = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        unsigned char c = (unsigned char)s.p[i];
-        if (plain(c, part))
-            continue;
-        buf_append(b, s.p + from, i - from);
-        from = i + 1;
-        if (c == ' ' && part == QUERY) {
-            buf_byte(b, '+');
-            continue;
-        }
-        const char x[3] = { '%', hex[c >> 4], hex[c & 15] };
-        buf_append(b, x, sizeof x);
-    }
-    if (from < s.n)
-        buf_append(b, s.p + from, s.n - from);
-}
-
-static bool bad_text(struct err *err, const char *before, struct str what, const char *after)
-{
-    return err_set(err, ERR_INVALID, "%s%s%s", before, go_quoted(what).text, after);
-}
-
-static bool bad_escape(struct err *err, struct str s)
-{
-    return bad_text(err, "invalid URL escape ", str_sub(s, 0, 3), "");
-}
-
-/* Refuses what Go's unescape refuses; then out needs no more checks. */
-static bool check_escapes(struct str s, enum part part, struct err *err)
-{
-    bool host = part == HOST || part == ZONE;
-    for (size_t i = 0; i < s.n; i++) {
-        unsigned char c = (unsigned char)s.p[i];
-        if (c != '%') {
-            if (host && c < 0x80 && !plain(c, part))
-                return bad_text(err, "invalid character ", str_sub(s, i, 1), " in host name");
-            continue;
-        }
-        if (i + 2 >= s.n || !ascii_is_xdigit(s.p[i + 1]) || !ascii_is_xdigit(s.p[i + 2]))
-            return bad_escape(err, str_from(s, i));
-        int v = ascii_xdigit_value(s.p[i + 1]) << 4 | ascii_xdigit_value(s.p[i + 2]);
-        bool percent = str_eq(str_sub(s, i, 3), STR("%25"));
-        if (part == HOST && v < 0x80 && !percent)
-            return bad_escape(err, str_from(s, i));
-        if (part == ZONE && !percent && v != ' ' && !plain((unsigned char)v, HOST))
-            return bad_escape(err, str_from(s, i));
-        i += 2;
-    }
-    return true;
-}
-
-static bool unescape(struct buf *b, struct str s, enum part part, struct err *err)
-{
-    if (!check_escapes(s, part, err))
-        return false;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == '%') {
-            buf_byte(b, (char)(ascii_xdigit_value(s.p[i + 1]) << 4 | ascii_xdigit_value(s.p[i + 2])));
-            i += 2;
-        } else {
-            buf_byte(b, part == QUERY && s.p[i] == '+' ? ' ' : s.p[i]);
-        }
-    }
-    return true;
-}
-
-/* Into the arena; a text without escapes stays a slice. */
-static bool unescape_into(struct arena *a, struct str s, enum part part, struct str *out, struct err *err)
-{
-    if (str_find_byte(s, '%') == STR_NPOS) {
-        *out = s;
-        return check_escapes(s, part, err);
-    }
-    struct buf b = { 0 };
-    bool ok = unescape(&b, s, part, err);
-    if (ok)
-        *out = arena_str(a, buf_view(&b));
-    buf_deinit(&b);
-    return ok;
-}
-
-void http_query_escape(struct buf *b, struct str s)
-{
-    escape(b, s, QUERY);
-}
-
-void http_form_add(struct buf *form, const char *name, struct str value)
-{
-    if (form->n > 0)
-        buf_byte(form, '&');
-    buf_c(form, name);
-    buf_byte(form, '=');
-    http_query_escape(form, value);
-}
-
-void http_path_escape(struct buf *b, struct str s)
-{
-    escape(b, s, SEGMENT);
-}
-
-bool http_query_unescape(struct buf *b, struct str s, struct err *err)
-{
-    return unescape(b, s, QUERY, err);
-}
-
-bool http_path_unescape(struct buf *b, struct str s, struct err *err)
-{
-    return unescape(b, s, SEGMENT, err);
-}
-
-/* Sets a decoded text and, if the default encoding would not give the same back, the raw one (U2). */
-static bool set_decoded(struct arena *a, struct str raw, enum part part, struct str *decoded, struct str *kept,
-                        struct err *err)
-{
-    if (!unescape_into(a, raw, part, decoded, err))
-        return false;
-    struct buf b = { 0 };
-    escape(&b, *decoded, part);
-    *kept = str_eq(buf_view(&b), raw) ? STR_EMPTY : raw;
-    buf_deinit(&b);
-    return true;
-}
-
-/* Text before the first colon, if that is a scheme. */
-static bool cut_scheme(struct str s, struct str *scheme, struct str *rest, struct err *err)
-{
-    *scheme = STR_EMPTY;
-    *rest = s;
     for (size_t i = 0; i < s.n; i++) {
         char c = s.p[i];
-        if (ascii_is_alpha(c))
-            continue;
-        if (c == ':' && i == 0)
-            return err_set(err, ERR_INVALID, "missing protocol scheme");
-        if (c == ':') {
-            *scheme = str_sub(s, 0, i);
-            *rest = str_from(s, i + 1);
-            return true;
-        }
-        if (i == 0 || !(ascii_is_digit(c) || c == '+' || c == '-' || c == '.'))
-            return true;
+        if (!ascii_is_alnum(c) && c != '+' && c != '-' && c != '.')
+            return false;
     }
-    return true;
+    return s.n > 0 && ascii_is_alpha(s.p[0]);
 }
 
-static bool optional_port_valid(struct str s)
+static struct components split_reference(struct str s, enum url_syntax syntax)
 {
-    if (s.n == 0)
-        return true;
-    if (s.p[0] != ':')
-        return false;
-    for (size_t i = 1; i < s.n; i++)
-        if (!ascii_is_digit(s.p[i]))
-            return false;
-    return true;
+    struct components c = { 0 };
+    if (syntax == SYNTAX_REFERENCE)
+        c.fragment = split_off(&s, '#');
+    c.query = split_off(&s, '?');
+
+    struct str before_colon = s, after_colon = split_off(&before_colon, ':');
+    if (after_colon.p && is_scheme(before_colon)) {
+        c.scheme = before_colon;
+        s = after_colon;
+    }
+
+    /* Without a scheme, a request target is a path, and so is a text that starts with "///". */
+    bool path_only = !c.scheme.p && (syntax == SYNTAX_REQUEST_TARGET || str_starts(s, STR("///")));
+    if (!path_only && str_starts(s, STR("//"))) {
+        s = str_from(s, 2);
+        c.authority = str_sub(s, 0, str_find_byte(s, '/'));
+        s = str_from(s, c.authority.n);
+    }
+    c.path = s;
+    return c;
 }
 
-/* What netip.ParseAddr says about a text that is no address. The commonest reasons only: the rest is one phrase. */
-static bool bad_ip_literal(struct err *err, struct str host)
-{
-    bool bare = str_find_byte(host, ':') == STR_NPOS && str_find_byte(host, '.') == STR_NPOS;
-    return bad_text(err, "invalid host: ParseAddr(", host,
-                    bare ? "): unable to parse IP" : "): unexpected character, want colon");
-}
-
-static bool parse_ip_literal(struct arena *a, struct str host, struct str *out, struct err *err)
-{
-    size_t end = str_rfind_byte(host, ']');
-    if (end == STR_NPOS)
-        return err_set(err, ERR_INVALID, "missing ']' in host");
-    struct str port = str_from(host, end + 1), name = str_sub(host, 1, end - 1), decoded, zone = STR_EMPTY;
-    if (!optional_port_valid(port))
-        return bad_text(err, "invalid port ", port, " after host");
-    size_t at = str_find(name, STR("%25"));
-    if (at != STR_NPOS && !unescape_into(a, str_from(name, at), ZONE, &zone, err))
-        return false;
-    if (!unescape_into(a, str_sub(name, 0, at == STR_NPOS ? name.n : at), HOST, &decoded, err))
-        return false;
-    struct ip ip;
-    if (!ip_parse(decoded, &ip) || (at != STR_NPOS && zone.n < 2))
-        return bad_ip_literal(err, decoded);
-    if (ip.n == 4)
-        return err_set(err, ERR_INVALID, "invalid IP-literal");
-    *out = arena_printf(a, "[%.*s%.*s]%.*s", STR_ARG(decoded), STR_ARG(zone), STR_ARG(port));
-    return true;
-}
-
-static bool parse_host(struct arena *a, struct str host, struct str *out, struct err *err)
-{
-    size_t open = str_rfind_byte(host, '[');
-    if (open == 0)
-        return parse_ip_literal(a, host, out, err);
-    if (open != STR_NPOS)
-        return err_set(err, ERR_INVALID, "invalid IP-literal");
-    size_t colon = str_rfind_byte(host, ':'); /* of several the last: both peers are built with urlstrictcolons=0 */
-    if (colon != STR_NPOS && !optional_port_valid(str_from(host, colon)))
-        return bad_text(err, "invalid port ", str_from(host, colon), " after host");
-    return unescape_into(a, host, HOST, out, err);
-}
-
-static bool userinfo_valid(struct str s)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (!ascii_is_alnum(s.p[i]) && (s.p[i] == 0 || !strchr("-._:~!$&'()*+,;=%@", s.p[i])))
-            return false;
-    return true;
-}
-
-static bool parse_authority(struct arena *a, struct str s, struct http_url *u, struct err *err)
-{
-    size_t at = str_rfind_byte(s, '@');
-    if (!parse_host(a, at == STR_NPOS ? s : str_from(s, at + 1), &u->host, err))
-        return false;
-    if (at == STR_NPOS)
-        return true;
-    struct str info = str_sub(s, 0, at);
-    if (!userinfo_valid(info))
-        return err_set(err, ERR_INVALID, "net/url: invalid userinfo");
-    size_t colon = str_find_byte(info, ':');
-    u->has_user = true;
-    u->has_password = colon != STR_NPOS;
-    return unescape_into(a, str_sub(info, 0, u->has_password ? colon : info.n), USER, &u->user, err) &&
-           (!u->has_password || unescape_into(a, str_from(info, colon + 1), USER, &u->password, err));
-}
-
-static struct str lower(struct arena *a, struct str s)
+static bool is_digits(struct str s)
 {
     for (size_t i = 0; i < s.n; i++) {
-        if (ascii_lower(s.p[i]) == s.p[i])
-            continue;
-        char *p = arena_alloc(a, s.n + 1);
-        for (size_t j = 0; j < s.n; j++)
-            p[j] = ascii_lower(s.p[j]);
-        return str_of(p, s.n);
-    }
-    return s;
-}
-
-/* Path, authority or opaque part, with scheme and query cut off already. */
-static bool parse_rest(struct arena *a, struct str rest, bool request, struct http_url *u, struct err *err)
-{
-    if (!str_starts(rest, STR("/"))) {
-        if (u->scheme.n) {
-            u->opaque = rest;
-            return true;
-        }
-        if (request)
-            return err_set(err, ERR_INVALID, "invalid URI for request");
-        size_t slash = str_find_byte(rest, '/');
-        if (str_find_byte(str_sub(rest, 0, slash == STR_NPOS ? rest.n : slash), ':') != STR_NPOS)
-            return err_set(err, ERR_INVALID, "first path segment in URL cannot contain colon");
-    }
-    if (str_starts(rest, STR("//")) && (u->scheme.n || (!request && !str_starts(rest, STR("///"))))) {
-        struct str authority = str_from(rest, 2);
-        size_t slash = str_find_byte(authority, '/');
-        rest = slash == STR_NPOS ? STR_EMPTY : str_from(authority, slash);
-        if (!parse_authority(a, str_sub(authority, 0, slash == STR_NPOS ? authority.n : slash), u, err))
+        if (!ascii_is_digit(s.p[i]))
             return false;
-    } else if (u->scheme.n && str_starts(rest, STR("/"))) {
-        u->omit_host = true;
     }
-    return set_decoded(a, rest, PATH, &u->path, &u->raw_path, err);
+    return true;
 }
 
-static bool parse(struct arena *a, struct str s, bool request, struct http_url *u, struct err *err)
+/* A colon in the first segment would make a relative path look like a scheme. */
+static bool first_segment_has_colon(struct str path)
 {
-    for (size_t i = 0; i < s.n; i++)
-        if ((unsigned char)s.p[i] < ' ' || s.p[i] == 0x7f)
-            return err_set(err, ERR_INVALID, "net/url: invalid control character in URL");
-    if (request && s.n == 0)
-        return err_set(err, ERR_INVALID, "empty url");
-    if (str_eq(s, STR("*"))) {
-        u->path = STR("*");
+    return str_find_byte(path, ':') < str_find_byte(path, '/');
+}
+
+/* ---- Authority ---- */
+
+/* Checks the bytes of a host before it is decoded. Escapes are limited to UTF-8 and the percent
+ * sign, so that decoding cannot change the structure of the authority. From `zone_at` on, which is
+ * the zone of an IPv6 address (RFC 6874), unreserved bytes and spaces may be escaped as well. */
+static bool check_host_bytes(struct str host, size_t zone_at, struct err *err)
+{
+    for (size_t i = 0; i < host.n; i++) {
+        char c = host.p[i];
+        if (url_charset_has(URL_HOST, c) || (unsigned char)c >= 0x80)
+            continue;
+        if (c != '%')
+            return err_set(err, ERR_INVALID, "invalid character %s in host name",
+                           go_quoted(str_sub(host, i, 1)).text);
+
+        if (!url_decode_escape(str_from(host, i), &c, err))
+            return false;
+        bool allowed_in_zone = c == ' ' || url_charset_has(URL_UNRESERVED, c);
+        if (!((unsigned char)c >= 0x80 || c == '%' || (i > zone_at && allowed_in_zone)))
+            return url_reject_escape(str_from(host, i), err);
+    }
+    return true;
+}
+
+/* Checks ":8080". The port, or both the colon and the port, may be absent. */
+static bool check_port(struct str suffix, struct err *err)
+{
+    if (suffix.n == 0 || (suffix.p[0] == ':' && is_digits(str_from(suffix, 1))))
         return true;
-    }
-    struct str scheme, rest;
-    if (!cut_scheme(s, &scheme, &rest, err))
-        return false;
-    u->scheme = lower(a, scheme);
-    size_t question = str_find_byte(rest, '?');
-    if (question != STR_NPOS) {
-        u->force_query = question + 1 == rest.n;
-        u->raw_query = str_from(rest, question + 1);
-        rest = str_sub(rest, 0, question);
-    }
-    return parse_rest(a, rest, request, u, err);
+    return err_set(err, ERR_INVALID, "invalid port %s after host", go_quoted(suffix).text);
 }
 
-/* The empty parts are empty texts, not NULL. */
-static struct http_url blank(void)
+/* Checks "[address]:port" or "[address%25zone]:port". */
+static bool check_ip_literal(struct str host, struct err *err)
 {
-    return (struct http_url){ .scheme = STR_EMPTY, .opaque = STR_EMPTY, .user = STR_EMPTY, .password = STR_EMPTY,
-                              .host = STR_EMPTY, .path = STR_EMPTY, .raw_path = STR_EMPTY, .raw_query = STR_EMPTY,
-                              .fragment = STR_EMPTY, .raw_fragment = STR_EMPTY };
+    size_t close = str_rfind_byte(host, ']');
+    if (host.p[0] == '[' && close == STR_NPOS)
+        return err_set(err, ERR_INVALID, "missing ']' in host");
+    if (host.p[0] != '[' || str_rfind_byte(host, '[') != 0)
+        return err_set(err, ERR_INVALID, "invalid IP-literal");
+
+    struct str inside = str_sub(host, 1, close - 1);
+    size_t zone_at = str_find(inside, STR("%25"));
+    if (!check_port(str_from(host, close + 1), err) || !check_host_bytes(inside, zone_at, err))
+        return false;
+
+    struct ip ip;
+    bool zone_is_empty = zone_at != STR_NPOS && zone_at + 3 == inside.n;
+    if (zone_is_empty || !ip_parse(str_sub(inside, 0, zone_at), &ip) || ip.n != 16)
+        return err_set(err, ERR_INVALID, "invalid IP-literal");
+    return true;
 }
 
-static bool parse_named(struct arena *a, struct str s, bool request, struct http_url *u, struct err *err)
+static bool check_host(struct str host, struct err *err)
+{
+    if (str_find_byte(host, '[') != STR_NPOS)
+        return check_ip_literal(host, err);
+    return check_port(str_from(host, str_rfind_byte(host, ':')), err) &&
+           check_host_bytes(host, STR_NPOS, err);
+}
+
+static bool decode_authority(struct arena *a, struct str authority, struct http_url *u,
+                             struct err *err)
+{
+    /* The last "@" ends the userinfo, so a password may contain unescaped ones. */
+    size_t at = str_rfind_byte(authority, '@');
+    u->has_user = at != STR_NPOS;
+    struct str host = u->has_user ? str_from(authority, at + 1) : authority;
+    if (!check_host(host, err) || !url_decode(a, host, &u->host, err))
+        return false;
+    if (!u->has_user)
+        return true;
+
+    struct str user = str_sub(authority, 0, at);
+    if (url_charset_span(URL_SUB_DELIMS | URL_COLON_AT | URL_PERCENT, user) < user.n)
+        return err_set(err, ERR_INVALID, "net/url: invalid userinfo");
+
+    struct str password = split_off(&user, ':');
+    u->has_password = password.p != NULL;
+    return url_decode(a, user, &u->user, err) && url_decode(a, password, &u->password, err);
+}
+
+/* ---- Path and fragment ----
+ *
+ * Decoding loses information: "/a%2Fb" and "/a/b" become equal. The URL therefore also keeps the
+ * original spelling, unless encoding the decoded text would reproduce it. */
+
+/* "*" is a request target of its own (RFC 9112, section 3.2.4) and is not escaped. */
+static unsigned path_charset(struct str path)
+{
+    return str_eq(path, STR("*")) ? URL_SUB_DELIMS : URL_PATH;
+}
+
+/* Returns true if url_encode() would write the decoded form of `raw` exactly as `raw`. */
+static bool is_default_spelling(struct str raw, unsigned charset)
+{
+    for (;;) {
+        raw = str_from(raw, url_charset_span(charset, raw));
+        if (raw.n == 0)
+            return true;
+
+        char c;
+        struct err ignored;
+        if (raw.p[0] != '%' || !url_decode_escape(raw, &c, &ignored))
+            return false;
+        bool has_lower_case_digit = raw.p[1] >= 'a' || raw.p[2] >= 'a';
+        if (has_lower_case_digit || url_charset_has(charset, c))
+            return false;
+        raw = str_from(raw, 3);
+    }
+}
+
+/* Returns true if `raw` is fit to be sent and still decodes to `decoded`. Callers may have replaced
+ * the decoded field since the URL was parsed. */
+static bool is_usable_spelling(struct str raw, struct str decoded, unsigned charset)
+{
+    if (raw.n == 0 || url_charset_span(charset | VERBATIM, raw) < raw.n)
+        return false;
+
+    size_t matched = 0;
+    for (size_t i = 0; i < raw.n; i += raw.p[i] == '%' ? 3 : 1) {
+        char c = raw.p[i];
+        struct err ignored;
+        if (c == '%' && !url_decode_escape(str_from(raw, i), &c, &ignored))
+            return false;
+        if (matched == decoded.n || decoded.p[matched++] != c)
+            return false;
+    }
+    return matched == decoded.n;
+}
+
+static bool decode_path(struct arena *a, struct str raw, struct http_url *u, struct err *err)
+{
+    if (!url_decode(a, raw, &u->path, err))
+        return false;
+    u->raw_path = is_default_spelling(raw, path_charset(u->path)) ? STR_EMPTY : raw;
+    return true;
+}
+
+static bool decode_fragment(struct arena *a, struct str raw, struct http_url *u, struct err *err)
+{
+    u->raw_fragment = is_default_spelling(raw, URL_FRAGMENT) ? STR_EMPTY : raw;
+    return url_decode(a, raw, &u->fragment, err);
+}
+
+static void write_spelling(struct buf *b, struct str raw, struct str decoded, unsigned charset)
+{
+    if (is_usable_spelling(raw, decoded, charset))
+        buf_str(b, raw);
+    else
+        url_encode(b, decoded, charset);
+}
+
+/* ---- Parsing ---- */
+
+static bool has_control_byte(struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if ((unsigned char)s.p[i] < ' ' || s.p[i] == 0x7f)
+            return true;
+    }
+    return false;
+}
+
+/* Returns the reason why the components do not form a URL of the given syntax, or NULL. */
+static const char *find_structure_error(struct str s, const struct components *c,
+                                        enum url_syntax syntax)
+{
+    /* A fragment is never sent, and is escaped when it is written. */
+    if (has_control_byte(str_sub(s, 0, s.n - c->fragment.n)))
+        return "net/url: invalid control character in URL";
+    if (c->scheme.p || c->authority.p || str_starts(c->path, STR("/")) || str_eq(s, STR("*")))
+        return NULL;
+
+    if (str_starts(c->path, STR(":")))
+        return "missing protocol scheme";
+    if (syntax == SYNTAX_REQUEST_TARGET)
+        return s.n == 0 ? "empty url" : "invalid URI for request";
+    if (first_segment_has_colon(c->path))
+        return "first path segment in URL cannot contain colon";
+    return NULL;
+}
+
+static bool decode_components(struct arena *a, const struct components *c, struct http_url *u,
+                              struct err *err)
+{
+    *u = (struct http_url){
+        .scheme = c->scheme.p ? arena_lower(a, c->scheme) : STR_EMPTY,
+        .opaque = STR_EMPTY,
+        .user = STR_EMPTY,
+        .password = STR_EMPTY,
+        .raw_query = c->query.p ? c->query : STR_EMPTY,
+        .force_query = c->query.p && c->query.n == 0,
+    };
+
+    struct str path = c->path;
+    if (c->scheme.p && !c->authority.p) {
+        u->omit_host = str_starts(path, STR("/"));
+        if (!u->omit_host) {
+            u->opaque = path;
+            path = STR_EMPTY;
+        }
+    }
+    return decode_authority(a, c->authority, u, err) && decode_path(a, path, u, err) &&
+           decode_fragment(a, c->fragment, u, err);
+}
+
+static bool parse(struct arena *a, struct str s, enum url_syntax syntax, struct http_url *u,
+                  struct err *err)
 {
     if (s.n > HTTP_URL_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "URL is longer than %d bytes", HTTP_URL_BYTES_MAX);
-    struct http_url r = blank();
-    struct str fragment = STR_EMPTY, named = s;
-    size_t hash = request ? STR_NPOS : str_find_byte(s, '#');
-    if (hash != STR_NPOS) {
-        fragment = str_from(s, hash + 1);
-        named = str_sub(s, 0, hash);
-    }
-    bool ok = parse(a, named, request, &r, err);
-    if (ok && fragment.n) {
-        named = s;
-        ok = set_decoded(a, fragment, FRAGMENT, &r.fragment, &r.raw_fragment, err);
-    }
-    if (!ok)
-        return err_wrap(err, "parse %s", go_quoted(named).text);
-    *u = r;
-    return true;
+
+    struct components c = split_reference(s, syntax);
+    const char *problem = find_structure_error(s, &c, syntax);
+    bool ok = problem ? err_set(err, ERR_INVALID, "%s", problem) : decode_components(a, &c, u, err);
+    return ok || err_wrap(err, "parse %s", go_quoted(s).text);
 }
 
 bool http_url_parse(struct arena *a, struct str s, struct http_url *u, struct err *err)
 {
-    return parse_named(a, s, false, u, err);
+    return parse(a, s, SYNTAX_REFERENCE, u, err);
 }
 
 bool http_url_parse_request(struct arena *a, struct str s, struct http_url *u, struct err *err)
 {
-    return parse_named(a, s, true, u, err);
-}
-
-/* Go's validEncoded: raw may be used as it is. */
-static bool raw_valid(struct str s, enum part part)
-{
-    for (size_t i = 0; i < s.n; i++)
-        if (!(s.p[i] && strchr("!$&'()*+,;=:@[]%", s.p[i])) && !plain((unsigned char)s.p[i], part))
-            return false;
-    return true;
-}
-
-static void write_encoded(struct buf *b, struct str decoded, struct str raw, enum part part)
-{
-    if (raw.n && raw_valid(raw, part)) {
-        struct buf check = { 0 };
-        struct err ignored;
-        bool same = unescape(&check, raw, part, &ignored) && str_eq(buf_view(&check), decoded);
-        buf_deinit(&check);
-        if (same) {
-            buf_str(b, raw);
-            return;
-        }
-    }
-    escape(b, decoded, part);
-}
-
-void http_url_escaped_path(struct buf *b, const struct http_url *u)
-{
-    if (u->raw_path.n == 0 && str_eq(u->path, STR("*")))
-        buf_byte(b, '*');
-    else
-        write_encoded(b, u->path, u->raw_path, PATH);
-}
-
-static void write_authority(struct buf *b, const struct http_url *u, struct str password)
-{
-    if (u->omit_host && u->host.n == 0 && !u->has_user)
-        return;
-    if (u->host.n || u->path.n || u->has_user)
-        buf_c(b, "//");
-    if (u->has_user) {
-        escape(b, u->user, USER);
-        if (u->has_password) {
-            buf_byte(b, ':');
-            escape(b, password, USER);
-        }
-        buf_byte(b, '@');
-    }
-    escape(b, u->host, HOST);
-}
-
-static void write_url(struct buf *b, const struct http_url *u, struct str password)
-{
-    size_t start = b->n;
-    if (u->scheme.n) {
-        buf_str(b, u->scheme);
-        buf_byte(b, ':');
-    }
-    if (u->opaque.n) {
-        buf_str(b, u->opaque);
-    } else {
-        if (u->scheme.n || u->host.n || u->has_user)
-            write_authority(b, u, password);
-        struct buf path = { 0 };
-        http_url_escaped_path(&path, u);
-        struct str p = buf_view(&path);
-        if (p.n && p.p[0] != '/' && u->host.n)
-            buf_byte(b, '/');
-        size_t slash = str_find_byte(p, '/');
-        if (b->n == start && str_find_byte(str_sub(p, 0, slash == STR_NPOS ? p.n : slash), ':') != STR_NPOS)
-            buf_c(b, "./");
-        buf_str(b, p);
-        buf_deinit(&path);
-    }
-    if (u->force_query || u->raw_query.n) {
-        buf_byte(b, '?');
-        buf_str(b, u->raw_query);
-    }
-    if (u->fragment.n) {
-        buf_byte(b, '#');
-        write_encoded(b, u->fragment, u->raw_fragment, FRAGMENT);
-    }
-}
-
-void http_url_write(struct buf *b, const struct http_url *u)
-{
-    write_url(b, u, u->password);
-}
-
-struct str http_url_text(struct arena *a, const struct http_url *u)
-{
-    struct buf b = { 0 };
-    http_url_write(&b, u);
-    return arena_str_take(a, &b);
-}
-
-void http_url_write_redacted(struct buf *b, const struct http_url *u)
-{
-    write_url(b, u, STR("xxxxx"));
-}
-
-static struct str cut_port(struct str host, struct str *port)
-{
-    size_t colon = str_rfind_byte(host, ':');
-    *port = STR_EMPTY;
-    if (colon != STR_NPOS && optional_port_valid(str_from(host, colon))) {
-        *port = str_from(host, colon + 1);
-        host = str_sub(host, 0, colon);
-    }
-    if (host.n >= 2 && host.p[0] == '[' && host.p[host.n - 1] == ']')
-        host = str_sub(host, 1, host.n - 2);
-    return host;
-}
-
-struct str http_url_hostname(const struct http_url *u)
-{
-    struct str port;
-    return cut_port(u->host, &port);
+    return parse(a, s, SYNTAX_REQUEST_TARGET, u, err);
 }
 
 struct str http_url_port(const struct http_url *u)
 {
-    struct str port;
-    cut_port(u->host, &port);
-    return port;
+    size_t colon = str_rfind_byte(u->host, ':');
+    struct str port = colon == STR_NPOS ? STR_EMPTY : str_from(u->host, colon + 1);
+    return is_digits(port) ? port : STR_EMPTY;
 }
 
-void http_uri_encode(struct buf *b, struct str s, bool path)
+struct str http_url_hostname(const struct http_url *u)
 {
-    for (size_t i = 0; i < s.n; i++) {
-        char c = s.p[i];
-        if (ascii_is_alnum(c) || c == '-' || c == '_' || c == '.' || c == '~' || (path && c == '/'))
-            buf_byte(b, c);
-        else
-            buf_printf(b, "%%%02X", (unsigned)(unsigned char)c);
+    struct str name = str_sub(u->host, 0, u->host.n - http_url_port(u).n);
+    if (str_ends(name, STR(":")))
+        name.n--;
+
+    bool bracketed = str_starts(name, STR("[")) && str_ends(name, STR("]"));
+    return bracketed ? str_sub(name, 1, name.n - 2) : name;
+}
+
+/* ---- Writing (RFC 3986, section 5.3) ---- */
+
+static bool has_authority(const struct http_url *u)
+{
+    return u->host.n > 0 || u->has_user;
+}
+
+static void write_authority(struct buf *b, const struct http_url *u)
+{
+    buf_c(b, "//");
+    if (u->has_user) {
+        url_encode(b, u->user, URL_USERINFO);
+        if (u->has_password) {
+            buf_byte(b, ':');
+            url_encode(b, u->password, URL_USERINFO);
+        }
+        buf_byte(b, '@');
     }
+    url_encode(b, u->host, URL_HOST);
+}
+
+/* Returns the text that must precede the path for it to be parsed as a path again. */
+static const char *path_prefix(const struct http_url *u)
+{
+    if (has_authority(u))
+        return u->host.n > 0 && u->path.n > 0 && u->path.p[0] != '/' ? "/" : "";
+    if (u->scheme.n > 0)
+        return u->path.n > 0 && !u->omit_host ? "//" : "";
+
+    bool verbatim = is_usable_spelling(u->raw_path, u->path, URL_PATH);
+    return first_segment_has_colon(verbatim ? u->raw_path : u->path) ? "./" : "";
+}
+
+void http_url_escaped_path(struct buf *b, const struct http_url *u)
+{
+    write_spelling(b, u->raw_path, u->path, path_charset(u->path));
+}
+
+void http_url_write(struct buf *b, const struct http_url *u)
+{
+    if (u->scheme.n > 0) {
+        buf_str(b, u->scheme);
+        buf_byte(b, ':');
+    }
+
+    if (u->opaque.n > 0) {
+        buf_str(b, u->opaque);
+    } else {
+        if (has_authority(u))
+            write_authority(b, u);
+        buf_c(b, path_prefix(u));
+        http_url_escaped_path(b, u);
+    }
+
+    if (u->raw_query.n > 0 || u->force_query) {
+        buf_byte(b, '?');
+        buf_str(b, u->raw_query);
+    }
+    if (u->fragment.n > 0) {
+        buf_byte(b, '#');
+        write_spelling(b, u->raw_fragment, u->fragment, URL_FRAGMENT);
+    }
+}
+
+struct str http_url_text(struct arena *a, const struct http_url *u)
+{
+    struct buf text = { 0 };
+    http_url_write(&text, u);
+    return arena_str_take(a, &text);
+}
+
+void http_url_write_redacted(struct buf *b, const struct http_url *u)
+{
+    struct http_url redacted = *u;
+    redacted.password = STR("xxxxx");
+    http_url_write(b, &redacted);
+}
+
+/* ---- Reference resolution (RFC 3986, section 5.2) ---- */
+
+/* Returns the escaped path that a reference without scheme and authority selects. */
+static struct str merge_paths(struct arena *a, const struct http_url *base,
+                              const struct http_url *ref)
+{
+    struct buf base_path = { 0 }, ref_path = { 0 };
+    http_url_escaped_path(&base_path, base);
+    http_url_escaped_path(&ref_path, ref);
+
+    /* An absolute path replaces the base path. A relative one replaces its last segment. */
+    struct str parts[] = { buf_view(&base_path), buf_view(&ref_path) };
+    if (str_starts(parts[1], STR("/")))
+        parts[0].n = 0;
+    while (parts[1].n > 0 && parts[0].n > 0 && !str_ends(parts[0], STR("/")))
+        parts[0].n--;
+
+    struct str merged = arena_concat(a, parts, ARRAY_LEN(parts));
+    buf_deinit(&base_path);
+    buf_deinit(&ref_path);
+    return merged;
+}
+
+void http_url_resolve(struct arena *a, const struct http_url *base, const struct http_url *ref,
+                      struct http_url *out)
+{
+    /* A reference with a scheme or an authority inherits at most the scheme. */
+    bool self_contained = ref->scheme.n > 0 || has_authority(ref);
+    struct http_url target = self_contained ? *ref : *base;
+    target.scheme = ref->scheme.n > 0 ? ref->scheme : base->scheme;
+
+    /* Otherwise the first component that the reference has replaces all from there on. */
+    bool new_path = self_contained || ref->path.n > 0;
+    bool new_query = new_path || ref->raw_query.n > 0 || ref->force_query;
+    if (new_path)
+        target.opaque = ref->opaque;
+    if (new_query) {
+        target.raw_query = ref->raw_query;
+        target.force_query = ref->force_query;
+    }
+    if (new_query || ref->fragment.n > 0) {
+        target.fragment = ref->fragment;
+        target.raw_fragment = ref->raw_fragment;
+    }
+
+    /* Dot segments are removed from the escaped path, where "%2F" does not separate segments. */
+    struct err ignored;
+    struct str path = merge_paths(a, self_contained ? &(struct http_url){ 0 } : base, ref);
+    bool decoded = decode_path(a, url_remove_dot_segments(a, path), &target, &ignored);
+    ASSERT(decoded);
+    *out = target;
 }

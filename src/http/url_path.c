@@ -1,183 +1,112 @@
-/* Paths of URLs: RFC 3986 reference resolution and Go's path.Clean and JoinPath. */
-#include "http/url.h"
+/* Normalizes paths: resolves dot segments, and decodes request paths for the router.
+ *
+ * Dot segments are resolved from right to left. A ".." then only has to increment a count of the
+ * segments to skip, and no output ever has to be taken back. */
+#include "http/url_int.h"
 
-#include <string.h>
+/* A path that grows towards the front of its buffer. */
+struct reversed_path {
+    char *start;
+    size_t length;
+    size_t parents; /* ".." segments that have not cancelled a segment yet */
+};
 
-/* Dot segments applied to base joined with ref, as Go's resolvePath. */
-static void resolve_path(struct buf *out, struct str base, struct str ref)
+/* Allocates room for the segments of `path`, with a slash before each and a NUL at the end. */
+static struct reversed_path reversed_path_for(struct arena *a, struct str path)
 {
-    struct buf full = { 0 };
-    if (ref.n == 0 || ref.p[0] != '/') {
-        size_t slash = str_rfind_byte(base, '/');
-        buf_str(&full, ref.n == 0 ? base : str_sub(base, 0, slash == STR_NPOS ? 0 : slash + 1));
-    }
-    buf_str(&full, ref);
-    struct str rest = buf_view(&full), elem;
-    if (rest.n == 0) {
-        buf_deinit(&full);
-        return;
-    }
-    struct buf dst = { 0 };
-    buf_byte(&dst, '/');
-    bool first = true;
-    while (str_split(&rest, '/', &elem)) {
-        if (str_eq(elem, STR("."))) {
-            first = false;
-        } else if (str_eq(elem, STR(".."))) {
-            size_t slash = str_rfind_byte(str_from(buf_view(&dst), 1), '/');
-            buf_truncate(&dst, slash == STR_NPOS ? 1 : slash + 1);
-            first = dst.n == 1;
-        } else {
-            if (!first)
-                buf_byte(&dst, '/');
-            buf_str(&dst, elem);
-            first = false;
-        }
-    }
-    if (str_eq(elem, STR(".")) || str_eq(elem, STR("..")))
-        buf_byte(&dst, '/');
-    struct str path = buf_view(&dst);
-    buf_str(out, path.n > 1 && path.p[1] == '/' ? str_from(path, 1) : path);
-    buf_deinit(&dst);
-    buf_deinit(&full);
+    return (struct reversed_path){ .start = (char *)arena_alloc(a, path.n + 2) + path.n + 1 };
 }
 
-/* Path and raw path from an escaped text: parsing it as a URL of its own does just that. False for bad escapes. */
-static bool set_path(struct arena *a, struct http_url *u, struct str escaped)
+/* Prepends a slash and the segment. */
+static void prepend_segment(struct reversed_path *out, struct str segment)
 {
-    struct http_url parsed;
-    struct err ignored;
-    struct str text = arena_printf(a, "x://h%s%.*s", escaped.n && escaped.p[0] != '/' ? "/" : "", STR_ARG(escaped));
-    struct buf safe = { 0 };
-    for (size_t i = 0; i < text.n; i++) { /* ? and # would end the path there */
-        if (text.p[i] == '?' || text.p[i] == '#')
-            buf_printf(&safe, "%%%02X", (unsigned)text.p[i]);
+    out->start -= segment.n + 1;
+    out->length += segment.n + 1;
+    out->start[0] = '/';
+    if (segment.n > 0)
+        memcpy(out->start + 1, segment.p, segment.n);
+}
+
+enum empty_segments { EMPTY_SEGMENTS_DROP, EMPTY_SEGMENTS_KEEP };
+
+/* Prepends the segments of the path that are neither dot segments nor cancelled by one. */
+static void prepend_resolved(struct reversed_path *out, struct str path, enum empty_segments empty)
+{
+    for (size_t end = path.n + 1; end > 0;) {
+        size_t start = end - 1;
+        while (start > 0 && path.p[start - 1] != '/')
+            start--;
+        struct str segment = str_sub(path, start, end - 1 - start);
+        end = start;
+
+        if (str_eq(segment, STR(".")) || (segment.n == 0 && empty == EMPTY_SEGMENTS_DROP))
+            continue;
+        if (str_eq(segment, STR("..")))
+            out->parents++;
+        else if (out->parents > 0)
+            out->parents--;
         else
-            buf_byte(&safe, text.p[i]);
+            prepend_segment(out, segment);
     }
-    struct str kept = arena_str_take(a, &safe);
-    if (!http_url_parse(a, kept, &parsed, &ignored))
-        return false;
-    bool relative = escaped.n && escaped.p[0] != '/';
-    u->path = relative ? str_from(parsed.path, 1) : parsed.path;
-    u->raw_path = relative ? str_from(parsed.raw_path, 1) : parsed.raw_path;
-    return true;
-}
-
-static struct str escaped_path(struct arena *a, const struct http_url *u)
-{
-    struct buf b = { 0 };
-    http_url_escaped_path(&b, u);
-    return arena_str_take(a, &b);
-}
-
-static void set_resolved(struct arena *a, struct http_url *u, struct str base, struct str ref)
-{
-    struct buf b = { 0 };
-    resolve_path(&b, base, ref);
-    bool ok = set_path(a, u, arena_str(a, buf_view(&b)));
-    ASSERT(ok); /* both were made by escaping */
-    buf_deinit(&b);
-}
-
-void http_url_resolve(struct arena *a, const struct http_url *base, const struct http_url *ref, struct http_url *out)
-{
-    struct http_url u = *ref;
-    if (ref->scheme.n == 0)
-        u.scheme = base->scheme;
-    if (ref->scheme.n || ref->host.n || ref->has_user) {
-        set_resolved(a, &u, escaped_path(a, ref), STR_EMPTY);
-        *out = u;
-        return;
-    }
-    bool bare = ref->path.n == 0 && !ref->force_query && ref->raw_query.n == 0;
-    if (ref->opaque.n == 0 && bare) {
-        u.raw_query = base->raw_query;
-        if (ref->fragment.n == 0) {
-            u.fragment = base->fragment;
-            u.raw_fragment = base->raw_fragment;
-        }
-    }
-    if (ref->opaque.n || (ref->path.n == 0 && base->opaque.n)) {
-        u.opaque = ref->opaque.n ? ref->opaque : base->opaque;
-        u.has_user = u.has_password = false;
-        u.user = u.password = u.host = u.path = STR_EMPTY;
-        *out = u;
-        return;
-    }
-    u.host = base->host;
-    u.has_user = base->has_user;
-    u.has_password = base->has_password;
-    u.user = base->user;
-    u.password = base->password;
-    set_resolved(a, &u, escaped_path(a, base), escaped_path(a, ref));
-    *out = u;
 }
 
 struct str http_path_clean(struct arena *a, struct str path)
 {
+    struct reversed_path out = reversed_path_for(a, path);
+    prepend_resolved(&out, path, EMPTY_SEGMENTS_DROP);
+    if (str_starts(path, STR("/")))
+        return out.length > 0 ? str_of(out.start, out.length) : STR("/");
+
+    /* A relative path can lead above its starting point, and has no leading slash. */
+    for (size_t i = 0; i < out.parents; i++)
+        prepend_segment(&out, STR(".."));
+    return out.length > 0 ? str_of(out.start + 1, out.length - 1) : STR(".");
+}
+
+struct str url_remove_dot_segments(struct arena *a, struct str path)
+{
     if (path.n == 0)
-        return STR(".");
-    bool rooted = path.p[0] == '/';
-    char *out = arena_alloc(a, path.n + 2);
-    size_t w = 0, floor = 0; /* what lies below floor is ".." that nothing can take back */
-    if (rooted)
-        out[w++] = '/', floor = 1;
-    struct str rest = path, elem;
-    while (str_split(&rest, '/', &elem)) {
-        if (elem.n == 0 || str_eq(elem, STR(".")))
-            continue;
-        if (str_eq(elem, STR(".."))) {
-            if (w > floor) {
-                w--;
-                while (w > floor && out[w] != '/')
-                    w--;
-                continue;
-            }
-            if (rooted)
-                continue;
-        }
-        if ((rooted && w != 1) || (!rooted && w != 0))
-            out[w++] = '/';
-        memcpy(out + w, elem.p, elem.n);
-        w += elem.n;
-        if (!rooted && str_eq(elem, STR("..")))
-            floor = w;
-    }
-    return w == 0 ? STR(".") : str_of(out, w);
+        return STR_EMPTY;
+
+    /* A final dot segment names a directory, so the result ends with a slash. */
+    struct reversed_path out = reversed_path_for(a, path);
+    size_t slash = str_rfind_byte(path, '/');
+    struct str last = slash == STR_NPOS ? path : str_from(path, slash + 1);
+    if (str_eq(last, STR(".")) || str_eq(last, STR("..")))
+        prepend_segment(&out, STR_EMPTY);
+
+    prepend_resolved(&out, str_from(path, path.p[0] == '/'), EMPTY_SEGMENTS_KEEP);
+    return str_of(out.start, out.length);
 }
 
 bool http_path_plain(struct arena *a, struct str raw, struct str *plain, struct err *err)
 {
-    *plain = raw;
-    if (str_find_byte(raw, '%') == STR_NPOS)
+    if (str_find_byte(raw, '%') == STR_NPOS) {
+        *plain = raw;
         return true;
-    char *p = arena_alloc(a, raw.n);
+    }
+
+    char *out = arena_alloc(a, raw.n + 1);
     size_t n = 0;
     for (size_t i = 0; i < raw.n; i++) {
         char c = raw.p[i];
         if (c == '%') {
-            if (i + 2 >= raw.n || !ascii_is_xdigit(raw.p[i + 1]) || !ascii_is_xdigit(raw.p[i + 2]))
-                return err_set(err, ERR_INVALID, "invalid URL escape \"%.*s\"", STR_ARG(str_sub(raw, i, 3)));
-            char byte = (char)(ascii_xdigit_value(raw.p[i + 1]) << 4 | ascii_xdigit_value(raw.p[i + 2]));
-            if (byte != '/' && byte != '%') {
-                c = byte;
+            if (!url_decode_escape(str_from(raw, i), &c, err))
+                return false;
+
+            /* For an escape that stays, the next iterations copy the two digits. */
+            if (c == '/' || c == '%')
+                c = '%';
+            else
                 i += 2;
-            }
         }
-        p[n++] = c;
+        out[n++] = c;
     }
-    *plain = str_of(p, n);
+    *plain = str_of(out, n);
     return true;
 }
 
 void http_path_write_plain(struct buf *b, struct str plain)
 {
-    for (size_t i = 0; i < plain.n; i++) {
-        unsigned char c = (unsigned char)plain.p[i];
-        if (c <= ' ' || c >= 0x7f || str_find_byte(STR("\"#<>?\\^`{|}"), (char)c) != STR_NPOS)
-            buf_printf(b, "%%%02X", c);
-        else
-            buf_byte(b, (char)c);
-    }
+    url_encode(b, plain, URL_PATH | URL_SUB_DELIMS | URL_BRACKETS | URL_PERCENT);
 }
