@@ -1,319 +1,256 @@
-/* RFC 5322 address lists, after Go's net/mail: a cursor over the text, bounded by it and by EMAIL_ADDRESSES_MAX. Nothing
- * here recurses but for the one level of groups; comments nest by counting. */
+/* Extracts the envelope addresses from an RFC 5322 address list, such as the `to` field of an email
+ * receiver.
+ *
+ * A tokenizer drops white space and comments and returns the lexical tokens of section 3.2. A
+ * finite automaton then recognizes the grammar of section 3.4, which needs no recursion because
+ * groups do not nest. Text may be UTF-8 (RFC 6532). Two obsolete forms are accepted: dots in a
+ * display name and empty list elements.
+ *
+ * Display names are checked and discarded. An encoded word (RFC 2047) is lexically an atom, so it
+ * does not have to be decoded. No address that is returned contains a line break. */
 #include "notify/receivers/email_message.h"
 
 #include "base/utf8.h"
 #include "http/ip.h"
 
-#include <string.h>
+/* ---- Tokens ---- */
 
-struct cursor {
-    struct arena *arena;
-    struct str s;
-    struct str *v;
-    size_t n;
-    struct err *err;
+enum token_kind {
+    TOKEN_ATOM, /* may contain dots in any position */
+    TOKEN_QUOTED, /* "text" */
+    TOKEN_LITERAL, /* [192.0.2.1] */
+    TOKEN_OPEN_ANGLE,
+    TOKEN_CLOSE_ANGLE,
+    TOKEN_AT,
+    TOKEN_COLON,
+    TOKEN_SEMICOLON,
+    TOKEN_COMMA,
+    TOKEN_END,
+    TOKEN_INVALID,
+    TOKEN_KIND_COUNT,
 };
 
-static bool fail(struct cursor *c, const char *why)
+struct token {
+    enum token_kind kind;
+    struct str text; /* includes quotes and brackets */
+};
+
+static bool is_control(char c)
 {
-    return err_set(c->err, ERR_INVALID, "mail: %s", why);
+    return ((unsigned char)c < ' ' && c != '\t') || c == 0x7f;
 }
 
-static bool fail_quoted(struct cursor *c, const char *why, struct str what)
+/* Returns the length of the run of atom characters and dots at the front of s. */
+static size_t atom_length(struct str s)
 {
-    return err_set(c->err, ERR_INVALID, "mail: %s: %s", why, go_quoted(what).text);
+    size_t n = 0;
+    while (n < s.n && !is_control(s.p[n]) && !strchr(" \t()<>[]:;@\\,\"", s.p[n]))
+        n++;
+    return n;
 }
 
-static char peek(const struct cursor *c)
+/* Returns the length of the quoted string, domain literal or comment at the front of s, or 0 if it
+ * is not closed. Only comments nest, and only they may contain control characters. */
+static size_t delimited_length(struct str s, char close)
 {
-    return c->s.n > 0 ? c->s.p[0] : '\0';
-}
-
-static bool take(struct cursor *c, char x)
-{
-    if (c->s.n == 0 || c->s.p[0] != x)
-        return false;
-    c->s = str_from(c->s, 1);
-    return true;
-}
-
-static void skip_space(struct cursor *c)
-{
-    while (c->s.n > 0 && (c->s.p[0] == ' ' || c->s.p[0] == '\t'))
-        c->s = str_from(c->s, 1);
-}
-
-/* After its "(". */
-static bool skip_comment(struct cursor *c)
-{
-    size_t depth = 1, i = 0;
-    for (; i < c->s.n && depth > 0; i++) {
-        char x = c->s.p[i];
-        if (x == '\\' && i + 1 < c->s.n)
-            i++;
-        else if (x == '(')
-            depth++;
-        else if (x == ')')
-            depth--;
-    }
-    c->s = str_from(c->s, i);
-    return depth == 0 || fail(c, "misformatted parenthetical comment");
-}
-
-static bool skip(struct cursor *c)
-{
-    skip_space(c);
-    while (take(c, '(')) {
-        if (!skip_comment(c))
-            return false;
-        skip_space(c);
-    }
-    return true;
-}
-
-static bool is_visible(rune r)
-{
-    return (r >= '!' && r <= '~') || r >= 0x80;
-}
-
-static bool is_atom(rune r)
-{
-    return is_visible(r) && (r >= 0x80 || !strchr("()<>[]:;@\\,\"", (int)r));
-}
-
-/* Visible characters and dots; `strict`: a dot-atom. */
-static bool take_atom(struct cursor *c, bool strict, struct str *out)
-{
-    size_t n = 0, size;
-    for (; n < c->s.n; n += size) {
-        rune r = utf8_decode(str_from(c->s, n), &size);
-        if (r == RUNE_ERROR && size == 1)
-            return fail_quoted(c, "invalid utf-8 in address", c->s);
-        if (!is_atom(r))
-            break;
-    }
-    if (n == 0)
-        return fail(c, "invalid string");
-    *out = str_sub(c->s, 0, n);
-    c->s = str_from(c->s, n);
-    if (!strict)
-        return true;
-    if (out->p[0] == '.')
-        return fail(c, "leading dot in atom");
-    if (str_contains(*out, STR("..")))
-        return fail(c, "double dot in atom");
-    if (out->p[n - 1] == '.')
-        return fail(c, "trailing dot in atom");
-    return true;
-}
-
-static bool fail_rune(struct cursor *c, const char *why, struct str what)
-{
-    struct buf b = { 0 };
-    go_quote(&b, what);
-    b.p[0] = b.p[b.n - 1] = '\''; /* Go quotes a character so; this one is neither kind of quote */
-    err_set(c->err, ERR_INVALID, "mail: %s: %.*s", why, STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
-    return false;
-}
-
-static bool take_quoted(struct cursor *c, struct buf *out)
-{
+    bool is_comment = close == ')';
     bool escaped = false;
-    size_t size;
-    for (size_t i = 1; i < c->s.n; i += size) {
-        rune r = utf8_decode(str_from(c->s, i), &size);
-        if (r == RUNE_ERROR && size == 1)
-            return fail_quoted(c, "invalid utf-8 in quoted-string", c->s);
-        if (!escaped && r == '"') {
-            c->s = str_from(c->s, i + 1);
-            return true;
-        }
-        if (!escaped && r == '\\') {
+    size_t depth = 1;
+
+    for (size_t i = 1; i < s.n && (is_comment || !is_control(s.p[i])); i++) {
+        if (escaped)
+            escaped = false;
+        else if (s.p[i] == '\\')
             escaped = true;
-            continue;
+        else if (s.p[i] == '(' && is_comment)
+            depth++;
+        else if (s.p[i] == close && --depth == 0)
+            return i + 1;
+    }
+    return 0;
+}
+
+static struct str skip_space_and_comments(struct str s)
+{
+    for (;;) {
+        size_t n = 0;
+        if (str_starts(s, STR(" ")) || str_starts(s, STR("\t")))
+            n = 1;
+        else if (str_starts(s, STR("(")))
+            n = delimited_length(s, ')');
+
+        if (n == 0)
+            return s;
+        s = str_from(s, n);
+    }
+}
+
+/* Removes the next token from *rest. An invalid token extends to the end of the input. */
+static struct token next_token(struct str *rest)
+{
+    static const enum token_kind punctuation[256] = {
+        ['<'] = TOKEN_OPEN_ANGLE, ['>'] = TOKEN_CLOSE_ANGLE, ['@'] = TOKEN_AT,
+        [':'] = TOKEN_COLON,      [';'] = TOKEN_SEMICOLON,   [','] = TOKEN_COMMA,
+        ['"'] = TOKEN_QUOTED,     ['['] = TOKEN_LITERAL,
+    };
+    struct str s = skip_space_and_comments(*rest);
+    if (s.n == 0)
+        return (struct token){ TOKEN_END, s };
+
+    enum token_kind kind = punctuation[(unsigned char)s.p[0]];
+    size_t n = 1;
+    if (kind == TOKEN_ATOM)
+        n = atom_length(s);
+    else if (kind == TOKEN_QUOTED || kind == TOKEN_LITERAL)
+        n = delimited_length(s, kind == TOKEN_QUOTED ? '"' : ']');
+    if (n == 0)
+        return (struct token){ TOKEN_INVALID, s };
+
+    *rest = str_from(s, n);
+    return (struct token){ kind, str_sub(s, 0, n) };
+}
+
+/* ---- One address ---- */
+
+static bool is_dot_atom(struct str s)
+{
+    return s.n > 0 && atom_length(s) == s.n && s.p[0] != '.' && s.p[s.n - 1] != '.' &&
+           !str_contains(s, STR(".."));
+}
+
+/* Returns a quoted local part with the least quoting that RFC 5321, section 4.1.2, allows. */
+static struct str simplify_quoting(struct arena *a, struct str quoted)
+{
+    char *out = arena_alloc(a, quoted.n);
+    size_t n = 0;
+    for (size_t i = 0; i < quoted.n; i++) {
+        if (quoted.p[i] == '\\') {
+            i++;
+            if (quoted.p[i] == '\\' || quoted.p[i] == '"')
+                out[n++] = '\\';
         }
-        if (!is_visible(r) && r != ' ' && r != '\t')
-            return fail_rune(c, "bad character in quoted-string", str_sub(c->s, i, size));
-        buf_append(out, c->s.p + i, size);
-        escaped = false;
+        out[n++] = quoted.p[i];
     }
-    return fail(c, "unclosed quoted-string");
+
+    struct str content = str_of(out + 1, n - 2);
+    return is_dot_atom(content) ? content : str_of(out, n);
 }
 
-/* As an SMTP command wants it: quoted unless it is a dot-atom. */
-static void write_local(struct buf *out, struct str local, bool quoted)
+static bool is_valid_domain(struct token domain)
 {
-    static const char plain[] = "!#$%&'*+-/=?^_`{|}~.";
-    bool atom = !quoted || !(local.p[0] == '.' || local.p[local.n - 1] == '.' || str_contains(local, STR("..")));
-    for (size_t i = 0; quoted && atom && i < local.n; i++)
-        atom = (unsigned char)local.p[i] >= 0x80 || ascii_is_alnum(local.p[i]) || strchr(plain, local.p[i]);
-    if (atom) {
-        buf_str(out, local);
-        return;
-    }
-    buf_byte(out, '"');
-    for (size_t i = 0; i < local.n; i++) {
-        if (local.p[i] == '"' || local.p[i] == '\\')
-            buf_byte(out, '\\');
-        buf_byte(out, local.p[i]);
-    }
-    buf_byte(out, '"');
-}
+    if (domain.kind == TOKEN_ATOM)
+        return is_dot_atom(domain.text);
 
-static bool take_literal(struct cursor *c, struct buf *out)
-{
-    size_t end = str_find_byte(c->s, ']');
-    if (end == STR_NPOS)
-        return fail(c, "unclosed domain-literal");
-    struct str text = str_sub(c->s, 1, end - 1);
     struct ip ip;
-    if (!ip_parse(text, &ip))
-        return fail_quoted(c, "invalid IP address in domain-literal", text);
-    buf_append(out, c->s.p, end + 1);
-    c->s = str_from(c->s, end + 1);
+    struct str address = str_sub(domain.text, 1, domain.text.n - 2);
+    if (str_starts(address, STR("IPv6:")))
+        address = str_from(address, strlen("IPv6:"));
+    return ip_parse(address, &ip);
+}
+
+struct address_list {
+    struct str *v;
+    size_t n, capacity;
+};
+
+static bool add_address(struct arena *a, struct token local, struct token domain,
+                        struct address_list *list, struct err *err)
+{
+    bool quoted = local.kind == TOKEN_QUOTED;
+    if (quoted ? str_eq(local.text, STR("\"\"")) : !is_dot_atom(local.text))
+        return err_set(err, ERR_INVALID, "mail: invalid local part %s", go_quoted(local.text).text);
+    if (!is_valid_domain(domain))
+        return err_set(err, ERR_INVALID, "mail: invalid domain %s", go_quoted(domain.text).text);
+    if (list->n == EMAIL_ADDRESSES_MAX)
+        return err_set(err, ERR_LIMIT, "mail: too many addresses");
+
+    struct str parts[] = { quoted ? simplify_quoting(a, local.text) : local.text, STR("@"),
+                           domain.text };
+    ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = arena_concat(a, parts, ARRAY_LEN(parts));
     return true;
 }
 
-static bool take_spec_parts(struct cursor *c, struct buf *local, struct buf *address)
+/* ---- The list ---- */
+
+/* Each comment shows the input that leads to the state. */
+enum state {
+    STATE_ERROR,
+    STATE_START, /* nothing, "," or "group:" */
+    STATE_WORD, /* ann */
+    STATE_NAME, /* Ann Lee */
+    STATE_AT, /* ann@ */
+    STATE_ANGLE, /* Ann Lee < */
+    STATE_ANGLE_WORD, /* Ann Lee <ann */
+    STATE_ANGLE_AT, /* Ann Lee <ann@ */
+    STATE_ANGLE_DOMAIN, /* Ann Lee <ann@example.org */
+    STATE_COMPLETE, /* a whole address or group */
+    STATE_ACCEPT,
+};
+
+#define ON_WORD(state)   [TOKEN_ATOM] = state, [TOKEN_QUOTED] = state
+#define ON_DOMAIN(state) [TOKEN_ATOM] = state, [TOKEN_LITERAL] = state
+#define ON_NAME_END      [TOKEN_OPEN_ANGLE] = STATE_ANGLE, [TOKEN_COLON] = STATE_START
+#define ON_SEPARATOR                                                                               \
+    [TOKEN_COMMA] = STATE_START, [TOKEN_SEMICOLON] = STATE_COMPLETE, [TOKEN_END] = STATE_ACCEPT
+
+static const struct {
+    const char *expected; /* for error messages */
+    enum state next[TOKEN_KIND_COUNT];
+} grammar[] = {
+    [STATE_START] = { "an address",
+                      { ON_WORD(STATE_WORD), [TOKEN_OPEN_ANGLE] = STATE_ANGLE, ON_SEPARATOR } },
+    [STATE_WORD] = { "'@' or '<'", { ON_WORD(STATE_NAME), ON_NAME_END, [TOKEN_AT] = STATE_AT } },
+    [STATE_NAME] = { "'<'", { ON_WORD(STATE_NAME), ON_NAME_END } },
+    [STATE_AT] = { "a domain", { ON_DOMAIN(STATE_COMPLETE) } },
+    [STATE_ANGLE] = { "an address", { ON_WORD(STATE_ANGLE_WORD) } },
+    [STATE_ANGLE_WORD] = { "'@'", { [TOKEN_AT] = STATE_ANGLE_AT } },
+    [STATE_ANGLE_AT] = { "a domain", { ON_DOMAIN(STATE_ANGLE_DOMAIN) } },
+    [STATE_ANGLE_DOMAIN] = { "'>'", { [TOKEN_CLOSE_ANGLE] = STATE_COMPLETE } },
+    [STATE_COMPLETE] = { "','", { ON_SEPARATOR } },
+};
+
+static bool reject_token(const char *expected, struct token found, struct err *err)
 {
-    struct str atom;
-    skip_space(c);
-    if (c->s.n == 0)
-        return fail(c, "no addr-spec");
-    bool quoted = peek(c) == '"';
-    if (quoted) {
-        if (!take_quoted(c, local))
-            return false;
-        if (local->n == 0)
-            return fail(c, "empty quoted string in addr-spec");
-    } else {
-        if (!take_atom(c, true, &atom))
-            return false;
-        buf_str(local, atom);
+    if (found.kind == TOKEN_END)
+        return err_set(err, ERR_INVALID, "mail: expected %s at the end", expected);
+    return err_set(err, ERR_INVALID, "mail: expected %s, found %s", expected,
+                   go_quoted(found.text).text);
+}
+
+bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out,
+                           struct err *err)
+{
+    if (!utf8_valid(text))
+        return err_set(err, ERR_INVALID, "mail: address list is not valid UTF-8");
+
+    struct address_list list = { 0 };
+    struct token local = { 0 };
+    bool in_group = false, has_group = false;
+
+    for (enum state state = STATE_START; state != STATE_ACCEPT;) {
+        struct token token = next_token(&text);
+        enum state next = grammar[state].next[token.kind];
+        if (next == STATE_ERROR || (token.kind == TOKEN_SEMICOLON && !in_group))
+            return reject_token(grammar[state].expected, token, err);
+        if (in_group && (token.kind == TOKEN_COLON || token.kind == TOKEN_END))
+            return reject_token("';'", token, err);
+
+        if (token.kind == TOKEN_COLON || token.kind == TOKEN_SEMICOLON) {
+            in_group = token.kind == TOKEN_COLON;
+            has_group = true;
+        } else if (next == STATE_WORD || next == STATE_ANGLE_WORD) {
+            local = token;
+        } else if (state == STATE_AT || state == STATE_ANGLE_AT) {
+            if (!add_address(a, local, token, &list, err))
+                return false;
+        }
+        state = next;
     }
-    if (!take(c, '@'))
-        return fail(c, "missing @ in addr-spec");
-    write_local(address, buf_view(local), quoted);
-    buf_byte(address, '@');
-    skip_space(c);
-    if (c->s.n == 0)
-        return fail(c, "no domain in addr-spec");
-    if (peek(c) == '[')
-        return take_literal(c, address);
-    if (!take_atom(c, true, &atom))
-        return false;
-    buf_str(address, atom);
-    return true;
-}
 
-/* local@domain, added to the list. What fails leaves the cursor where it was. */
-static bool take_spec(struct cursor *c)
-{
-    struct str start = c->s;
-    struct buf local = { 0 }, address = { 0 };
-    bool ok = take_spec_parts(c, &local, &address);
-    if (ok && c->n == EMAIL_ADDRESSES_MAX)
-        ok = fail(c, "too many addresses");
-    else if (ok)
-        c->v[c->n++] = arena_str(c->arena, buf_view(&address));
-    else
-        c->s = start;
-    buf_deinit(&local);
-    buf_deinit(&address);
-    return ok;
-}
-
-/* A display name: atoms and quoted texts. *spaced: it is no single atom. */
-static bool take_phrase(struct cursor *c, bool *spaced)
-{
-    size_t words = 0;
-    *spaced = false;
-    for (;; words++) {
-        struct str atom;
-        struct buf ignored = { 0 };
-        if (words > 0 && !skip(c))
-            return false;
-        skip_space(c);
-        if (c->s.n == 0)
-            return true;
-        bool quoted = peek(c) == '"';
-        bool ok = quoted ? take_quoted(c, &ignored) : take_atom(c, false, &atom);
-        for (size_t i = 0; quoted && ok && i < ignored.n; i++)
-            *spaced |= !is_atom((unsigned char)ignored.p[i]);
-        buf_deinit(&ignored);
-        if (!ok)
-            return words > 0 || err_wrap(c->err, "mail: missing word in phrase");
-        *spaced |= words > 0;
-    }
-}
-
-static bool take_group(struct cursor *c);
-
-static bool take_address(struct cursor *c, bool group_allowed)
-{
-    bool spaced = false;
-    skip_space(c);
-    if (c->s.n == 0)
-        return fail(c, "no address");
-    if (take_spec(c)) {
-        skip_space(c);
-        return !take(c, '(') || skip_comment(c);
-    }
-    if (c->n == EMAIL_ADDRESSES_MAX)
-        return false;
-    if (peek(c) != '<' && !take_phrase(c, &spaced))
-        return false;
-    skip_space(c);
-    if (group_allowed && take(c, ':'))
-        return take_group(c);
-    if (!take(c, '<'))
-        return fail(c, spaced ? "no angle-addr" : "missing '@' or angle-addr");
-    if (!take_spec(c))
-        return false;
-    return take(c, '>') || fail(c, "unclosed angle-addr");
-}
-
-/* After its ":". */
-static bool take_group(struct cursor *c)
-{
-    skip_space(c);
-    if (take(c, ';'))
-        return skip(c);
-    for (;;) {
-        if (!take_address(c, false) || !skip(c))
-            return false;
-        if (take(c, ';'))
-            return skip(c);
-        if (!take(c, ','))
-            return fail(c, "expected comma");
-    }
-}
-
-static bool take_list(struct cursor *c)
-{
-    for (;;) {
-        skip_space(c);
-        if (take(c, ',')) /* an empty element */
-            continue;
-        if (!take_address(c, true) || !skip(c))
-            return false;
-        if (c->s.n > 0 && peek(c) != ',')
-            return fail(c, "expected comma");
-        while (take(c, ','))
-            skip_space(c);
-        if (c->s.n == 0)
-            return true;
-    }
-}
-
-bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out, struct err *err)
-{
-    struct cursor c = { .arena = a, .s = text, .err = err };
-    c.v = arena_alloc_array(a, EMAIL_ADDRESSES_MAX, sizeof *c.v);
-    if (!take_list(&c))
-        return false;
-    *out = (struct email_addresses){ c.v, c.n };
+    /* An empty group, such as "undisclosed-recipients:;", is a valid list. */
+    if (list.n == 0 && !has_group)
+        return err_set(err, ERR_INVALID, "mail: no address");
+    *out = (struct email_addresses){ list.v, list.n };
     return true;
 }

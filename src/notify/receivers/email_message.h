@@ -1,4 +1,4 @@
-/* Mail as bytes: addresses read, headers and bodies written, all as Go's net/mail, mime and mime/multipart do it.
+/* Parses email addresses (RFC 5322) and writes the headers and MIME bodies of a message.
  *
  * Thread: any; pure. */
 #ifndef TOCSIN_NOTIFY_RECEIVERS_EMAIL_MESSAGE_H
@@ -18,7 +18,9 @@ struct email_addresses {
     const struct str *v; /* bare: a@b */
     size_t n;
 };
-/* An RFC 5322 address list: `Name <a@b>`, comments, groups. Errors as Go's: "mail: no address", ... */
+/* Parses an RFC 5322 address list and returns its addresses in the arena, without display names
+ * and comments. A group contributes its members, so the result can be empty. Fails with ERR_INVALID,
+ * or with ERR_LIMIT for more than EMAIL_ADDRESSES_MAX addresses. */
 MUST_CHECK bool email_parse_addresses(struct arena *a, struct str text, struct email_addresses *out, struct err *err);
 
 /* A header value: as it is, or in encoded words (`=?utf-8?q?...?=`) if it is not plain ASCII. */

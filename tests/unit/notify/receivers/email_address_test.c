@@ -1,4 +1,4 @@
-/* Address lists are taken and refused as Go's net/mail does. */
+/* Address lists. The expected results follow from the grammar of RFC 5322, section 3.4. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,6 +38,10 @@ static void blanks_comments_and_empty_elements_are_passed_over(void **state)
 {
     static const char *const cases[][2] = {
         { " \ta@b\t ", "a@b" },
+        { "", "! no address" },
+        { "a@b c@d", "! expected ',', found \"c\"" },
+        { "a@b\r\nBcc: c@d", "! expected ',', found \"\\r\\nBcc: c@d\"" },
+        { "Jo (a comment (nested)) Do <j@d>", "j@d" },
         { "a@ b", "a@b" },
         { "< a@b>", "a@b" },
         { ", ,a@b, , ,c@d , ", "a@b c@d" },
@@ -45,12 +49,12 @@ static void blanks_comments_and_empty_elements_are_passed_over(void **state)
         { "a@b (c) (d) ,e@f", "a@b e@f" },
         { "a@b(c\\))", "a@b" },
         { "a@b(()(x))", "a@b" },
-        { "a@b (c\\)", "! misformatted parenthetical comment" },
-        { "a@b (c\\", "! misformatted parenthetical comment" },
-        { "<a@b> (c) (", "! misformatted parenthetical comment" },
+        { "a@b (c\\)", "! expected ',', found \"(c\\\\)\"" },
+        { "a@b (c\\", "! expected ',', found \"(c\\\\\"" },
+        { "<a@b> (c) (", "! expected ',', found \"(\"" },
         { "A (c) B (d) <a@b>", "a@b" },
-        { "A (c <a@b>", "! misformatted parenthetical comment" },
-        { "<a@b> c", "! expected comma" },
+        { "A (c <a@b>", "! expected '@' or '<', found \"(c <a@b>\"" },
+        { "<a@b> c", "! expected ',', found \"c\"" },
     };
     (void)state;
     EXPECT_ALL(cases);
@@ -62,20 +66,24 @@ static void an_atom_has_visible_characters_and_single_dots_between_them(void **s
         { "!a.b~@c.d", "!a.b~@c.d" },
         { "é\uFFFD@\xc2\x80", "é\uFFFD@\xc2\x80" },
         { "\u0128\u0140@x", "\u0128\u0140@x" }, /* their low bytes are ( and @ */
-        { "<.a@b>", "! leading dot in atom" },
-        { "<a.@b>", "! trailing dot in atom" },
-        { "<a@b.>", "! trailing dot in atom" },
-        { "<a@.b>", "! leading dot in atom" },
-        { "<@b>", "! invalid string" },
-        { "<a@>", "! invalid string" },
-        { "<a\x7f@b>", "! missing @ in addr-spec" },
-        { "<a b@c>", "! missing @ in addr-spec" },
-        { "<a\xff@b>", "! invalid utf-8 in address: \"a\\xff@b>\"" },
-        { "<", "! no addr-spec" },
-        { "<a@", "! no domain in addr-spec" },
-        { "<a", "! missing @ in addr-spec" },
+        { "<.a@b>", "! invalid local part \".a\"" },
+        { "<a.@b>", "! invalid local part \"a.\"" },
+        { "<a@b.>", "! invalid domain \"b.\"" },
+        { "<a@.b>", "! invalid domain \".b\"" },
+        { "<@b>", "! expected an address, found \"@\"" },
+        { "<a@>", "! expected a domain, found \">\"" },
+        { "<a\x7f@b>", "! expected '@', found \"\\x7f@b>\"" },
+        { "<a b@c>", "! expected '@', found \"b\"" },
+        { "<a\xff@b>", "! address list is not valid UTF-8" },
+        { "<", "! expected an address at the end" },
+        { "<a@", "! expected a domain at the end" },
+        { "<a", "! expected '@' at the end" },
         { "a@[::1], b@[1.2.3.4]", "a@[::1] b@[1.2.3.4]" },
-        { "<a@[::1>", "! unclosed domain-literal" },
+        { "a@[IPv6:::1]", "a@[IPv6:::1]" },
+        { "<a@[x]>", "! invalid domain \"[x]\"" },
+        { "a..b@c", "! invalid local part \"a..b\"" },
+        { "a <b@c", "! expected '>' at the end" },
+        { "<a@[::1>", "! expected a domain, found \"[::1>\"" },
     };
     (void)state;
     EXPECT_ALL(cases);
@@ -93,10 +101,11 @@ static void a_local_part_stays_quoted_only_if_it_must(void **state)
         { "\" a\"@x", "\" a\"@x" },
         { "\"a\tb\"@x", "\"a\tb\"@x" },
         { "\"a\\\"b\\\\\"@x", "\"a\\\"b\\\\\"@x" },
-        { "<\"\"@x>", "! empty quoted string in addr-spec" },
-        { "<\"a\\\"@x>", "! unclosed quoted-string" },
-        { "<\"a\x7f\"@x>", "! bad character in quoted-string: '\\x7f'" },
-        { "<\"\xff\"@x>", "! invalid utf-8 in quoted-string: \"\\\"\\xff\\\"@x>\"" },
+        { "<\"\n\"@x>", "! expected an address, found \"\\\"\\n\\\"@x>\"" },
+        { "<\"\"@x>", "! invalid local part \"\\\"\\\"\"" },
+        { "<\"a\\\"@x>", "! expected an address, found \"\\\"a\\\\\\\"@x>\"" },
+        { "<\"a\x7f\"@x>", "! expected an address, found \"\\\"a\\x7f\\\"@x>\"" },
+        { "<\"\xff\"@x>", "! address list is not valid UTF-8" },
     };
     (void)state;
     EXPECT_ALL(cases);
@@ -107,12 +116,15 @@ static void a_name_needs_an_address_behind_it(void **state)
     static const char *const cases[][2] = {
         { "A. \"B, C\" .D. <a@b>", "a@b" },
         { "\"\"<a@b>", "a@b" },
-        { "a ", "! missing '@' or angle-addr" },
-        { "\"a\"", "! missing '@' or angle-addr" },
-        { "\" a\"", "! no angle-addr" },
-        { "a b", "! no angle-addr" },
-        { "a \"b", "! missing '@' or angle-addr" },
-        { "@", "! missing word in phrase: mail: invalid string" },
+        { "a ", "! expected '@' or '<' at the end" },
+        { "\"a\"", "! expected '@' or '<' at the end" },
+        { "\" a\"", "! expected '@' or '<' at the end" },
+        { "a@b, \"Second, Person\" <c@d.e>", "a@b c@d.e" },
+        { "=?utf-8?q?J=C3=B6?= <j@x>", "j@x" },
+        { "two words@x", "! expected '<', found \"@\"" },
+        { "a b", "! expected '<' at the end" },
+        { "a \"b", "! expected '@' or '<', found \"\\\"b\"" },
+        { "@", "! expected an address, found \"@\"" },
     };
     (void)state;
     EXPECT_ALL(cases);
@@ -124,12 +136,13 @@ static void groups_give_their_members_and_do_not_nest(void **state)
         { "g:;", "" },
         { "g : ; (c), a@b", "a@b" },
         { "g: <a@b> (c) , c@d ; (e), e@f", "a@b c@d e@f" },
-        { "g:;(", "! misformatted parenthetical comment" },
-        { "g:a@b;(", "! misformatted parenthetical comment" },
-        { "g:<a@b>(;", "! misformatted parenthetical comment" },
-        { "g:a@b", "! expected comma" },
-        { "g:a@b,", "! no address" },
-        { "g:h:a@b;;", "! missing '@' or angle-addr" },
+        { "g:;(", "! expected ',', found \"(\"" },
+        { "g:a@b;(", "! expected ',', found \"(\"" },
+        { "g:<a@b>(;", "! expected ',', found \"(;\"" },
+        { "a@b; c@d", "! expected ',', found \";\"" },
+        { "g:a@b", "! expected ';' at the end" },
+        { "g:a@b,", "! expected ';' at the end" },
+        { "g:h:a@b;;", "! expected ';', found \":\"" },
     };
     (void)state;
     EXPECT_ALL(cases);
