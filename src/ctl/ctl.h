@@ -120,8 +120,7 @@ void ctl_warn(struct ctl *c, struct str text);
 void ctl_progress(struct ctl *c, const char *what, double part);
 void ctl_progress_erase(struct ctl *c);
 
-/* ---- tables of text (table.c): columns two runes wider than their widest cell, the last one padded too; a tab or a line break
- * in a cell moves columns as in amtool ---- */
+/* ---- Tables of text (table.c). A table and its cells live in the arena. ---- */
 
 #define CTL_COLUMNS_MAX 12
 struct ctl_table {
@@ -130,15 +129,22 @@ struct ctl_table {
     struct str *cells;
     size_t count, capacity;
 };
+/* Starts an empty table with 1 to CTL_COLUMNS_MAX columns. */
 void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns);
-void ctl_table_cell(struct ctl_table *t, struct str s); /* copied; row by row */
-void ctl_table_take(struct ctl_table *t, struct buf *b); /* the same; b is empty then */
+/* Adds a copy of s as the next cell. Cells fill the table row by row. */
+void ctl_table_cell(struct ctl_table *t, struct str s);
+/* Adds the contents of b as the next cell and frees them. */
+void ctl_table_take(struct ctl_table *t, struct buf *b);
+/* Appends the table in the layout of amtool. Every column, including the last, is two characters
+ * wider than its widest cell. A tab in a cell adds a column, and a line break starts a new line. */
 void ctl_table_write(const struct ctl_table *t, struct buf *out);
-/* As promtool's: a column is `gap` bytes wider than its widest cell and `least` at least; those from `padded` on are not padded. */
+/* Appends the table in the layout of promtool. The first `padded` columns are `gap` bytes wider
+ * than their widest cell and at least `least` bytes wide. The others are not padded. */
 void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded, struct buf *out);
-struct str ctl_one_line(struct arena *a, struct str s); /* control characters as blanks */
-/* Shortens cells from the last column on, until a line has at most `width` runes; the first `whole` columns stay as they are.
- * False: that was not enough. */
+/* Returns a copy of s in the arena, with a space in place of each control character. */
+struct str ctl_one_line(struct arena *a, struct str s);
+/* Reduces each cell to one line, then shortens columns from the right until a line has at most
+ * `width` characters. Never shortens the first `whole` columns. Returns false if it does not fit. */
 bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width);
 /* The columns of the terminal that a simple table goes to; 0: to a pipe, and what reads it expects amtool's. */
 size_t ctl_terminal_columns(const struct ctl *c);

@@ -1,18 +1,16 @@
-/* Go's text/tabwriter with padding 2, as amtool uses it: every cell ends in a tab, every row in a line break.
+/* Aligns tables of text for tocsinctl.
  *
- * T1  What stands in a cell is not looked into by who fills the table: a tab in it ends a cell too, and a line break a line, so an
- *     annotation of several lines moves columns, exactly as amtool's do. A form feed ends the line and all columns.
- * T2  A column is as wide as its widest cell in a run of consecutive lines that have the column; a line without it ends the run.
- *     Within that run the next columns are laid out, and so on.
- * T3  What is behind the last tab of a line belongs to no column and is not padded.
- *
- * Bounds: past LINE_CELLS_MAX cells of one line a tab is text, since columns are laid out by recursion. */
+ * Scripts parse the tables of amtool, so ctl_table_write() produces the same layout, also for cells
+ * that contain tabs or line breaks. That layout is known as elastic tabstops (Nick Gravgaard,
+ * 2006). Every cell ends with a tab. The cells at the same position on consecutive lines form a
+ * block and are padded to the same width. A line with fewer cells ends the block. */
 #include "ctl/ctl.h"
 
+#include "base/mem.h"
 #include "base/utf8.h"
 
-#define LINE_CELLS_MAX 256
-#define PADDING        2
+#define COLUMN_GAP       2
+#define FITTED_WIDTH_MIN 12 /* ctl_table_fit() does not make a column narrower than this */
 
 void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns)
 {
@@ -32,157 +30,145 @@ void ctl_table_take(struct ctl_table *t, struct buf *b)
     buf_deinit(b);
 }
 
-void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded, struct buf *out)
+static size_t larger(size_t a, size_t b)
 {
-    size_t widths[CTL_COLUMNS_MAX] = { 0 };
-    for (size_t i = 0; i < t->count; i++) {
-        size_t n = t->cells[i].n + gap > least ? t->cells[i].n + gap : least, *w = &widths[i % t->columns];
-        *w = n > *w ? n : *w;
-    }
-    for (size_t i = 0, k = 0; i < t->count; k = ++i % t->columns) {
-        buf_str(out, t->cells[i]);
-        buf_fill(out, ' ', k < padded ? widths[k] - t->cells[i].n : 0);
-        buf_c(out, k + 1 == t->columns ? "\n" : "");
-    }
+    return a > b ? a : b;
 }
 
-/* What a table on a terminal has to fit, and what is left of a cell that has to give way. */
-#define CELL_RUNES_MIN 12
-
-struct str ctl_one_line(struct arena *a, struct str s)
+static bool ends_row(const struct ctl_table *t, size_t cell)
 {
-    char *text = arena_alloc(a, s.n + 1);
-    for (size_t i = 0, size; i < s.n; i += size)
-        if (ctl_is_control(utf8_decode(str_from(s, i), &size)))
-            memset(text + i, ' ', size);
-        else
-            memcpy(text + i, s.p + i, size);
-    return (struct str){ text, s.n };
+    return (cell + 1) % t->columns == 0;
 }
 
-bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
-{
-    size_t widths[CTL_COLUMNS_MAX] = { 0 }, total = 0;
-    for (size_t i = 0; i < t->count; i++) {
-        t->cells[i] = ctl_one_line(t->arena, t->cells[i]);
-        size_t n = utf8_count(t->cells[i]), *w = &widths[i % t->columns];
-        *w = n > *w ? n : *w;
-    }
-    for (size_t k = 0; k < t->columns; k++)
-        total += widths[k] + PADDING;
-    for (size_t k = t->columns; k-- > whole && total > width;) {
-        size_t spare = widths[k] > CELL_RUNES_MIN ? widths[k] - CELL_RUNES_MIN : 0, cut = total - width < spare ? total - width : spare;
-        widths[k] -= cut;
-        total -= cut;
-    }
-    for (size_t i = 0; i < t->count; i++)
-        if (utf8_count(t->cells[i]) > widths[i % t->columns])
-            t->cells[i] = arena_printf(t->arena, "%.*s…", STR_ARG(utf8_prefix(t->cells[i], widths[i % t->columns] - 1)));
-    return total <= width;
-}
+/* ---- Elastic tabstops ---- */
 
-struct line {
-    size_t first, count; /* cells; the last one is what is behind the last tab */
+/* Blocks are numbered in the order in which they begin. The text is traversed twice, to measure and
+ * to write, and both traversals assign the same numbers. */
+struct blocks {
+    size_t *widths; /* by block number, in characters */
+    size_t count, widths_capacity;
+    size_t *open; /* by position in the line: the number of the block that continues there */
+    size_t open_count, open_capacity;
 };
 
-struct layout {
-    struct arena *arena;
-    struct str *cells;
-    size_t cells_count, cells_capacity;
-    struct line *lines;
-    size_t lines_count, lines_capacity;
-    size_t line_first;             /* of the line at hand */
-    size_t widths[LINE_CELLS_MAX]; /* of the columns around what is being laid out */
-    struct buf *out;
-};
-
-static void end_cell(struct layout *l, struct str text)
+/* Returns the width of the block at a position in the current line, and begins one if necessary. */
+static size_t *block_width(struct blocks *blocks, size_t position, size_t *begun)
 {
-    ARENA_RESERVE(l->arena, l->cells, l->cells_capacity, l->cells_count + 1);
-    l->cells[l->cells_count++] = text;
-}
-
-static void end_line(struct layout *l, struct str text)
-{
-    end_cell(l, text);
-    ARENA_RESERVE(l->arena, l->lines, l->lines_capacity, l->lines_count + 1);
-    l->lines[l->lines_count++] = (struct line){ l->line_first, l->cells_count - l->line_first };
-    l->line_first = l->cells_count;
-}
-
-/* No more cells by tabs: there is room left for those of the row itself. */
-static bool full(const struct layout *l)
-{
-    return l->cells_count - l->line_first + CTL_COLUMNS_MAX + 2 > LINE_CELLS_MAX;
-}
-
-static void write_lines(const struct layout *l, size_t columns, size_t from, size_t to)
-{
-    for (size_t i = from; i < to; i++) {
-        const struct str *cells = l->cells + l->lines[i].first;
-        for (size_t k = 0; k < l->lines[i].count; k++) {
-            buf_str(l->out, cells[k]);
-            if (k < columns)
-                buf_fill(l->out, ' ', l->widths[k] - utf8_count(cells[k]));
-        }
-        buf_byte(l->out, '\n');
+    if (position == blocks->open_count) {
+        MEM_RESERVE(blocks->open, blocks->open_capacity, position + 1);
+        blocks->open[blocks->open_count++] = (*begun)++;
     }
-}
-
-static bool has_column(const struct layout *l, size_t line, size_t column)
-{
-    return column + 1 < l->lines[line].count;
-}
-
-/* Lines that agree in the columns before `column`, whose widths are known. */
-static void lay_out(struct layout *l, size_t column, size_t from, size_t to)
-{
-    size_t unwritten = from, at = from;
-    while (at < to) {
-        if (!has_column(l, at, column)) {
-            at++;
-            continue;
-        }
-        write_lines(l, column, unwritten, at);
-        unwritten = at;
-        size_t width = 0;
-        for (; at < to && has_column(l, at, column); at++) {
-            size_t n = utf8_count(l->cells[l->lines[at].first + column]);
-            width = n > width ? n : width;
-        }
-        l->widths[column] = width + PADDING;
-        lay_out(l, column + 1, unwritten, at);
-        unwritten = at;
+    if (*begun > blocks->count) {
+        MEM_RESERVE(blocks->widths, blocks->widths_capacity, *begun);
+        blocks->widths[blocks->count++] = 0;
     }
-    write_lines(l, column, unwritten, to);
+    return &blocks->widths[blocks->open[position]];
 }
 
-static void add_cell(struct layout *l, struct str s)
+/* Widens the blocks to fit the cells of the text. Also appends the padded text if out is not NULL. */
+static void traverse(struct str text, struct blocks *blocks, struct buf *out)
 {
-    size_t start = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == '\n' || s.p[i] == '\f')
-            end_line(l, str_sub(s, start, i - start));
-        else if ((s.p[i] == '\t' || s.p[i] == '\v') && !full(l))
-            end_cell(l, str_sub(s, start, i - start));
-        else
-            continue;
-        start = i + 1;
-        if (s.p[i] == '\f') {
-            lay_out(l, 0, 0, l->lines_count);
-            l->lines_count = 0;
+    size_t begun = 0, position = 0, start = 0;
+    blocks->open_count = 0;
+
+    for (size_t i = 0; i < text.n; i++) {
+        if (text.p[i] == '\t') {
+            struct str cell = str_sub(text, start, i - start);
+            size_t length = utf8_count(cell);
+            size_t *width = block_width(blocks, position++, &begun);
+            *width = larger(*width, length);
+            if (out) {
+                buf_str(out, cell);
+                buf_fill(out, ' ', *width - length + COLUMN_GAP);
+            }
+            start = i + 1;
+        } else if (text.p[i] == '\n') {
+            /* The text after the last tab belongs to no block. */
+            if (out)
+                buf_str(out, str_sub(text, start, i + 1 - start));
+            blocks->open_count = position;
+            position = 0;
+            start = i + 1;
         }
     }
-    end_cell(l, str_from(s, start));
 }
 
 void ctl_table_write(const struct ctl_table *t, struct buf *out)
 {
-    struct layout l = { .arena = t->arena, .out = out };
+    struct buf text = { 0 };
     for (size_t i = 0; i < t->count; i++) {
-        add_cell(&l, t->cells[i]);
-        if (i % t->columns + 1 == t->columns)
-            end_line(&l, STR_EMPTY);
+        buf_str(&text, t->cells[i]);
+        buf_c(&text, ends_row(t, i) ? "\t\n" : "\t");
     }
-    lay_out(&l, 0, 0, l.lines_count);
+
+    struct blocks blocks = { 0 };
+    traverse(buf_view(&text), &blocks, NULL);
+    traverse(buf_view(&text), &blocks, out);
+
+    mem_free(blocks.widths);
+    mem_free(blocks.open);
+    buf_deinit(&text);
+}
+
+/* ---- Fixed columns ---- */
+
+void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded,
+                           struct buf *out)
+{
+    size_t widths[CTL_COLUMNS_MAX] = { 0 };
+    for (size_t i = 0; i < t->count; i++)
+        widths[i % t->columns] = larger(widths[i % t->columns], t->cells[i].n + gap);
+
+    for (size_t i = 0; i < t->count; i++) {
+        size_t column = i % t->columns;
+        buf_str(out, t->cells[i]);
+        if (column < padded)
+            buf_fill(out, ' ', larger(widths[column], least) - t->cells[i].n);
+        if (ends_row(t, i))
+            buf_byte(out, '\n');
+    }
+}
+
+/* ---- Fitting a table to the terminal ---- */
+
+struct str ctl_one_line(struct arena *a, struct str s)
+{
+    struct buf line = { 0 };
+    for (size_t size; s.n > 0; s = str_from(s, size)) {
+        bool is_control = ctl_is_control(utf8_decode(s, &size));
+        buf_str(&line, is_control ? STR(" ") : str_sub(s, 0, size));
+    }
+    return arena_str_take(a, &line);
+}
+
+/* Shortens the cells of a column to `width` characters, including an ellipsis. */
+static void truncate_column(struct ctl_table *t, size_t column, size_t width)
+{
+    for (size_t i = column; i < t->count; i += t->columns) {
+        if (utf8_count(t->cells[i]) > width) {
+            struct str parts[] = { utf8_prefix(t->cells[i], width - 1), STR("\u2026") };
+            t->cells[i] = arena_concat(t->arena, parts, ARRAY_LEN(parts));
+        }
+    }
+}
+
+bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
+{
+    size_t widths[CTL_COLUMNS_MAX] = { 0 };
+    for (size_t i = 0; i < t->count; i++) {
+        t->cells[i] = ctl_one_line(t->arena, t->cells[i]);
+        widths[i % t->columns] = larger(widths[i % t->columns], utf8_count(t->cells[i]));
+    }
+
+    size_t total = 0;
+    for (size_t column = 0; column < t->columns; column++)
+        total += widths[column] + COLUMN_GAP;
+
+    for (size_t column = t->columns; total > width && column-- > whole;) {
+        size_t spare = larger(widths[column], FITTED_WIDTH_MIN) - FITTED_WIDTH_MIN;
+        size_t cut = spare < total - width ? spare : total - width;
+        truncate_column(t, column, widths[column] - cut);
+        total -= cut;
+    }
+    return total <= width;
 }
