@@ -20,7 +20,7 @@ find_library(SNAPPY_LIBRARY snappy REQUIRED)
 
 set(TOCSIN_LIBS_base m Threads::Threads)
 set(TOCSIN_LIBS_json PkgConfig::JANSSON PkgConfig::EXPAT)
-set(TOCSIN_LIBS_yaml PkgConfig::YAML)
+set(TOCSIN_LIBS_yaml PkgConfig::YAML ${UNISTRING_LIBRARY})
 set(TOCSIN_LIBS_wire PkgConfig::ZSTD PkgConfig::ZLIB ${SNAPPY_LIBRARY})
 set(TOCSIN_LIBS_regex PkgConfig::RE2)
 set(TOCSIN_LIBS_crypto PkgConfig::SODIUM PkgConfig::GNUTLS PkgConfig::CRYPT PkgConfig::XXHASH)

@@ -13,6 +13,7 @@
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unictype.h>
 #include <yaml.h>
 
 struct yaml_emitter {
@@ -199,98 +200,86 @@ void yaml_emit_null(struct yaml_emitter *e)
     emit_plain(e, STR("null"));
 }
 
-/* ---- Trees ---- */
+/* ---- The order of mapping keys ----
+ *
+ * Keys are sorted in natural order, as in the configuration that Prometheus and Alertmanager show.
+ * A key is read as a sequence of tokens, each a run of digits or one other character. Sequences are
+ * compared lexicographically. */
 
-/* go-yaml asks Unicode. Here what is outside ASCII is a letter unless it is in a block of signs, punctuation or pictures. */
-static bool is_letter(rune r)
+struct key_token {
+    enum { KEY_SYMBOL, KEY_NUMBER, KEY_LETTER } kind; /* in sort order */
+    struct str text;                                  /* a number has no leading zeros here */
+    size_t leading_zeros;
+};
+
+/* Removes the first token from *rest, which must not be empty. */
+static struct key_token next_key_token(struct str *rest)
 {
-    static const struct {
-        rune from, to;
-    } signs[] = { { 0x80, 0xa9 }, { 0xab, 0xb4 }, { 0xb6, 0xb9 }, { 0xbb, 0xbf }, { 0xd7, 0xd7 }, { 0xf7, 0xf7 },
-                  { 0x2000, 0x206f }, { 0x2190, 0x2bff }, { 0x3000, 0x3004 }, { 0xfe00, 0xfe0f }, { 0x1f000, 0x1faff } };
-    if (r < 0x80)
-        return ascii_is_alpha((char)r);
-    for (size_t i = 0; i < ARRAY_LEN(signs); i++)
-        if (r >= signs[i].from && r <= signs[i].to)
-            return false;
-    return true;
+    size_t zeros = 0;
+    while (zeros < rest->n && rest->p[zeros] == '0')
+        zeros++;
+    size_t end = zeros;
+    while (end < rest->n && ascii_is_digit(rest->p[end]))
+        end++;
+
+    struct key_token token = { .kind = KEY_NUMBER, .leading_zeros = zeros };
+    if (end == 0) {
+        rune r = utf8_decode(*rest, &end);
+        bool is_letter = uc_is_general_category_withtable(r, UC_CATEGORY_MASK_L);
+        token.kind = is_letter ? KEY_LETTER : KEY_SYMBOL;
+    }
+    token.text = str_sub(*rest, zeros, end - zeros);
+    *rest = str_from(*rest, end);
+    return token;
 }
 
-/* The number that starts at s, continuing `n`; returns how many digits. Stops growing where Go's int64 would wrap. */
-static size_t read_digits(struct str s, int64_t *n)
-{
-    size_t i = 0;
-    for (; i < s.n && ascii_is_digit(s.p[i]); i++)
-        *n = *n > (INT64_MAX - 9) / 10 ? INT64_MAX : *n * 10 + (s.p[i] - '0');
-    return i;
-}
+#define THREE_WAY(a, b) (((a) > (b)) - ((a) < (b)))
 
-/* Do the digits before `at` hold anything but zeros? Then a zero here is no leading one. */
-static bool inside_number(struct str s, size_t at)
+/* Comparing the lengths and then the bytes orders numbers by value, whatever their size, and UTF-8
+ * characters by code point. */
+static int compare_key_tokens(struct key_token a, struct key_token b)
 {
-    while (at > 0 && ascii_is_digit(s.p[at - 1]))
-        if (s.p[--at] != '0')
-            return true;
-    return false;
+    if (a.kind != b.kind)
+        return THREE_WAY(a.kind, b.kind);
+    if (a.text.n != b.text.n)
+        return THREE_WAY(a.text.n, b.text.n);
+
+    int order = str_cmp(a.text, b.text);
+    return order != 0 ? THREE_WAY(order, 0) : THREE_WAY(a.leading_zeros, b.leading_zeros);
 }
 
 int yaml_key_cmp(struct str a, struct str b)
 {
-    size_t at = 0;
-    while (at < a.n && at < b.n) {
-        size_t an, bn;
-        rune ar = utf8_decode(str_from(a, at), &an), br = utf8_decode(str_from(b, at), &bn);
-        if (ar == br && an == bn) {
-            at += an;
-            continue;
-        }
-        bool al = is_letter(ar), bl = is_letter(br);
-        if (al && bl)
-            return ar < br ? -1 : 1;
-        if (al || bl)
-            return bl ? -1 : 1;
-        int64_t av = 0, bv = 0;
-        if ((ar == '0' || br == '0') && inside_number(a, at))
-            av = bv = 1;
-        size_t ad = read_digits(str_from(a, at), &av);
-        size_t bd = read_digits(str_from(b, at), &bv);
-        if (av != bv)
-            return av < bv ? -1 : 1;
-        if (ad != bd)
-            return ad < bd ? -1 : 1;
-        return ar < br ? -1 : 1;
+    while (a.n > 0 && b.n > 0) {
+        int order = compare_key_tokens(next_key_token(&a), next_key_token(&b));
+        if (order != 0)
+            return order;
     }
-    return a.n == b.n ? 0 : at >= a.n ? -1 : 1;
+    return THREE_WAY(a.n, b.n);
 }
 
-static bool is_number(const struct yaml_node *n)
+/* Returns the value by which a boolean or numeric key is sorted. All other keys follow those. */
+static double key_rank(const struct yaml_node *key)
 {
-    return n->kind == YAML_INT || n->kind == YAML_FLOAT || n->kind == YAML_BOOL;
+    if (key->kind == YAML_BOOL)
+        return key->b ? 1 : 0;
+    bool is_number = key->kind == YAML_INT || key->kind == YAML_FLOAT;
+    return is_number && !isnan(key->f) ? key->f : HUGE_VAL;
 }
 
-static double number_of(const struct yaml_node *n)
+static int compare_pairs(const void *left, const void *right)
 {
-    return n->kind == YAML_BOOL ? (n->b ? 1 : 0) : n->f;
-}
-
-static int pair_cmp(const void *pa, const void *pb)
-{
-    const struct yaml_node *a = ((const struct yaml_pair *)pa)->key, *b = ((const struct yaml_pair *)pb)->key;
-    if (is_number(a) && is_number(b)) {
-        double x = number_of(a), y = number_of(b);
-        return x < y ? -1 : x > y ? 1 : (int)a->kind - (int)b->kind;
-    }
-    if (is_number(a) != is_number(b))
-        return is_number(a) ? -1 : 1;
-    if ((a->kind == YAML_NULL) != (b->kind == YAML_NULL))
-        return a->kind == YAML_NULL ? -1 : 1;
-    return yaml_key_cmp(a->text, b->text);
+    const struct yaml_node *a = ((const struct yaml_pair *)left)->key;
+    const struct yaml_node *b = ((const struct yaml_pair *)right)->key;
+    int order = THREE_WAY(key_rank(a), key_rank(b));
+    return order != 0 ? order : yaml_key_cmp(a->text, b->text);
 }
 
 static void emit_tree_map(struct yaml_emitter *e, const struct yaml_node *node)
 {
     struct yaml_pair *sorted = mem_dup(node->pairs, node->n * sizeof *sorted);
-    qsort(sorted, node->n, sizeof *sorted, pair_cmp);
+    mem_sort(sorted, node->n, sizeof *sorted, compare_pairs);
+
     yaml_emit_map(e);
     for (size_t i = 0; i < node->n; i++) {
         yaml_emit_tree(e, sorted[i].key);

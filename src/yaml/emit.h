@@ -34,7 +34,8 @@ void yaml_emit_null(struct yaml_emitter *e);
 /* A tree as go-yaml prints it after reading it into interface{}: keys in its natural order, values resolved. */
 void yaml_emit_tree(struct yaml_emitter *e, const struct yaml_node *node);
 
-/* go-yaml's order of map keys: letters after other runes, digits by their number. Like str_cmp. */
+/* Compares mapping keys in natural order and returns -1, 0 or 1. Symbols sort before numbers and
+ * numbers before letters. A run of digits is compared by its value, so "a9" precedes "a10". */
 int yaml_key_cmp(struct str a, struct str b);
 
 #endif

@@ -97,7 +97,7 @@ static void digits_in_keys_count_as_numbers_and_signs_come_before_letters(void *
         { "a1", "a01" },
         { "a01", "a2" },
         { "a19", "a100" },
-        { "a10x", "a1x" },
+        { "a1x", "a10x" },
         { "a12", "a101" },
         { "a102", "a1001" },
         { "a001", "a02" },
