@@ -27,7 +27,7 @@ EXCUSED = [
     ("nullPointer ctunullpointer", "gossip/transport_io.c", "a full pool has an oldest"),
     ("ctunullpointer", "regex/regex.cc", "a silence's matcher lacks an expression only if its operator needs none"),
     ("ctunullpointer", "tsdb/wal/record.c", "one of the two histograms is given"),
-    ("autoVariables", "ctl/watch_cmd.c template/html_escape.c template/parse.c", "put back before the return"),
+    ("autoVariables", "ctl/watch_cmd.c", "put back before the return"),
     ("autoVariables", "ctl/ctl.c promql/eval.c", "read only by what that function calls"),
     ("returnDanglingLifetime", "prometheus/scraping.c", "the slice is a copy, its elements are not"),
     ("memleak", "io/fs_posix.c", "the mapping is handed out in a struct"),

@@ -1,9 +1,9 @@
 /* Finding functions by name, and what rows share. The tables in func_*.c are the only list of functions there is. */
-#include "template/exec_int.h"
 #include "template/func_int.h"
+#include "template/vm_int.h"
 
 static const struct func *const tables[] = {
-    func_rows_go, func_rows_text, func_rows_data, func_rows_time, func_rows_number, func_rows_prometheus, func_rows_html,
+    func_rows_go, func_rows_text, func_rows_data, func_rows_time, func_rows_number, func_rows_prometheus,
 };
 
 const struct func *func_find(unsigned flavours, struct str name)
@@ -32,6 +32,16 @@ bool call_fail(struct err *err, const char *fmt, ...)
     return false;
 }
 
+const struct template_run *call_run(const struct tval_call *c)
+{
+    return call_state(c)->run;
+}
+
+const struct template_hooks *call_hooks(const struct tval_call *c)
+{
+    return call_state(c)->hooks;
+}
+
 const struct zone *call_zone(const struct tval_call *c, struct str name)
 {
     const struct template_hooks *h = call_hooks(c);
@@ -40,10 +50,10 @@ const struct zone *call_zone(const struct tval_call *c, struct str name)
 
 bool call_spend(struct tval_call *c, uint64_t more, struct err *err)
 {
-    struct exec_shared *shared = call_shared(c);
-    uint64_t taken = shared->budget.steps_told - shared->budget.steps_left;
-    shared->budget.steps_told = shared->budget.steps_left;
-    return !shared->hooks->spend || shared->hooks->spend(shared->hooks->arg, taken + more, err);
+    struct render_state *state = call_state(c);
+    uint64_t taken = state->steps - state->steps_reported;
+    state->steps_reported = state->steps;
+    return !state->hooks->spend || state->hooks->spend(state->hooks->arg, taken + more, err);
 }
 
 #define KEPT_BYTES_MIN 1024
@@ -55,10 +65,9 @@ static struct str keep(struct tval_call *c, struct str s)
 {
     if (s.n < KEPT_BYTES_MIN)
         return arena_str(c->arena, s);
-    struct exec_shared *shared = call_shared(c);
-    uint64_t steps = s.n / BYTES_PER_STEP, *left = &shared->budget.steps_left;
-    *left -= steps < *left ? steps : *left;
-    struct kept *v = shared->kept;
+    struct render_state *state = call_state(c);
+    state->steps += s.n / BYTES_PER_STEP;
+    struct kept *v = state->kept;
     size_t i = 0;
     while (i < KEPT_MAX && v[i].p && memcmp(v[i].p, s.p, v[i].n < s.n ? v[i].n : s.n) != 0)
         i++;
@@ -81,17 +90,17 @@ static struct str keep(struct tval_call *c, struct str s)
 
 void call_buf(struct tval_call *c, struct buf *b)
 {
-    struct exec_shared *shared = call_shared(c);
-    struct buf *spare = shared->spare->p ? &shared->spare[0] : &shared->spare[1];
+    struct render_state *state = call_state(c);
+    struct buf *spare = state->spare->p ? &state->spare[0] : &state->spare[1];
     *b = *spare;
     *spare = (struct buf){ 0 };
     buf_reset(b);
-    b->limit_bytes = shared->budget.memory_bytes_max / 4; /* keep() may take twice as much */
+    b->limit_bytes = state->memory_bytes_max / 4; /* keep() may take twice as much */
 }
 
 void call_buf_end(struct tval_call *c, struct buf *b)
 {
-    struct buf *spare = call_shared(c)->spare;
+    struct buf *spare = call_state(c)->spare;
     if (spare->p)
         spare++;
     if (!spare->p && b->capacity <= SPARE_BYTES_MAX)

@@ -2,8 +2,8 @@
  *
  * Route labels are templates over the same data, rendered when first asked for, each at most once per rendering. They may
  * ask for each other: the ones being rendered form a chain, and one that is met again in it is a cycle. */
-#include "template/exec_int.h"
 #include "template/func_int.h"
+#include "template/vm_int.h"
 
 static struct tval boxed(const struct tval *v)
 {
@@ -82,14 +82,14 @@ struct route_label_state {
 
 static struct route_label_state *label_state(struct tval_call *c, size_t n)
 {
-    struct exec_shared *shared = call_shared(c);
-    if (!shared->route_labels) {
+    struct render_state *state = call_state(c);
+    if (!state->route_labels) {
         struct route_label_state *s = ARENA_NEW(c->arena, struct route_label_state);
         s->values = arena_alloc_array(c->arena, n, sizeof *s->values);
         s->chain = arena_alloc_array(c->arena, n + 1, sizeof *s->chain);
-        shared->route_labels = s;
+        state->route_labels = s;
     }
-    return shared->route_labels;
+    return state->route_labels;
 }
 
 static bool fail_cycle(const struct route_label_state *s, struct labels labels, size_t from, size_t i, struct err *err)
@@ -115,7 +115,7 @@ static bool render_label(struct tval_call *c, struct labels labels, size_t i, st
         struct buf b;
         call_buf(c, &b);
         s->chain[s->chain_count++] = i;
-        bool ok = exec_text(call_shared(c), labels.v[i].value, &b, err);
+        bool ok = render_source(call_state(c), labels.v[i].value, &b, err);
         s->chain_count--;
         if (ok)
             s->values[i] = arena_str(c->arena, buf_view(&b));

@@ -9,7 +9,6 @@ enum func_flavour {
     FUNC_ALERTMANAGER = TEMPLATE_ALERTMANAGER,
     FUNC_PROMETHEUS = TEMPLATE_PROMETHEUS,
     FUNC_GO = 4,       /* Go's own */
-    FUNC_ESCAPER = 8,  /* put in by the HTML engine; users cannot name them */
 };
 
 enum func_special { FUNC_PLAIN, FUNC_AND, FUNC_OR };
@@ -53,7 +52,7 @@ func_call func_join; /* also the method of string lists */
 
 /* The rows, by file; the last of each has no name. */
 extern const struct func func_rows_go[], func_rows_text[], func_rows_data[], func_rows_time[], func_rows_number[],
-    func_rows_prometheus[], func_rows_html[];
+    func_rows_prometheus[];
 
 static inline bool tval_is_nil(const struct tval *v)
 {

@@ -1,13 +1,14 @@
-/* Go's template language, text and HTML, with the functions that Alertmanager and Prometheus add (two flavours of one
- * function table). Templates are code that users write: every rendering is bounded in output, steps, depth and memory,
- * and its caller can end it.
+/* Go's template language, for plain text and for HTML, with the functions that Alertmanager and Prometheus add.
  *
- * A set is what one configuration defines: built-in definitions, then files. It is filled by one thread, then shared
- * immutable and counted. A renderer belongs to one thread: it keeps the compiled form of the anonymous texts that it was
- * given (and of their HTML-escaped form), so that a configuration's texts are parsed once.
+ * Users write templates, so every rendering is bounded in output, steps, depth and memory, and its caller can cancel it.
  *
- * Errors are Go's: `template: :1:3: executing "" at <.X>: can't evaluate field X in type ...`. Data: value.h.
- * Upstream: Go's text/template and html/template; alertmanager template/; prometheus template/. */
+ * A set holds the templates that one configuration defines: the built-in ones, then those of its files. One thread fills
+ * it. After that it is immutable, reference-counted and may be shared. A renderer belongs to one thread. It caches the
+ * compiled form of the texts that it renders, so each text of a configuration is compiled once.
+ *
+ * Errors have Go's format: `template: :1:3: executing "" at <.X>: can't evaluate field X in type ...`.
+ *
+ * value.h describes the data of a template, program_int.h the compiled form, and html_int.h the escaping of HTML. */
 #ifndef TOCSIN_TEMPLATE_TEMPLATE_H
 #define TOCSIN_TEMPLATE_TEMPLATE_H
 
@@ -27,7 +28,7 @@ enum template_flavour { TEMPLATE_ALERTMANAGER = 1, TEMPLATE_PROMETHEUS = 2 };
 #define TEMPLATE_OUTPUT_BYTES_MAX (16 * 1024 * 1024) /* defaults of struct template_run */
 #define TEMPLATE_MEMORY_BYTES_MAX (64 * 1024 * 1024)
 #define TEMPLATE_STEPS_MAX        (20 * 1000 * 1000)
-#define TEMPLATE_DEPTH_MAX        1000 /* templates calling templates, nesting of actions and parentheses; the stack may say less */
+#define TEMPLATE_DEPTH_MAX        1000 /* of template calls, and of nested actions */
 
 /* The functions that a flavour adds to Go's own. */
 void template_list_functions(enum template_flavour flavour, void (*visit)(void *arg, struct str name), void *arg);
@@ -75,9 +76,11 @@ struct template_run {
     uint64_t steps_max;
 };
 
-/* Render an anonymous text next to the set's definitions and append to `out`. An empty text gives nothing. On a run-time
- * failure `out` keeps what was written before it; parse and HTML context errors leave none.
- * ERR_INVALID (the template or the data is wrong), ERR_LIMIT, or what a hook says. */
+/* Renders text, which may call the templates of the renderer's set, and appends the result to `out`. The HTML variant
+ * escapes each value for its position in the document. The renderer copies the text.
+ *
+ * Fails with ERR_INVALID if the template or the data is wrong, with ERR_LIMIT, or with the error of a hook. A syntax error
+ * or malformed HTML leaves `out` unchanged. After any other error, `out` keeps what was written before it. */
 MUST_CHECK bool template_render_text(struct template_renderer *r, const struct template_run *run, struct str text,
                                      struct buf *out, struct err *err);
 MUST_CHECK bool template_render_html(struct template_renderer *r, const struct template_run *run, struct str text,

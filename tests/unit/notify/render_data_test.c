@@ -64,11 +64,11 @@ static void fields_in_a_loop_count_as_steps(void **state)
     (void)state;
     drive_begin(&d, RECEIVER_WEBHOOK, "url: http://x\n", false);
     render_data_from(&d.arena, d.n, 0, &data);
-    struct template_run run = { .data = render_data_value(&data), .now = d.at.now, .steps_max = 5000 };
+    struct template_run run = { .data = render_data_value(&data), .now = d.at.now, .steps_max = 13000 };
     struct str text = STR("{{ range 1000 }}{{ with $ }}{{ .Status }}{{ .Status }}{{ .Status }}{{ .Status }}{{ end }}{{ end }}");
     assert_false(template_render_text(d.renderer, &run, text, &out, &err));
     assert_int_equal(err.code, ERR_LIMIT);
-    run.steps_max = 10000;
+    run.steps_max = 13003; /* 13 instructions in each iteration, and 3 outside of the loop */
     assert_true(template_render_text(d.renderer, &run, text, &out, &err));
     buf_deinit(&out);
     drive_end(&d);

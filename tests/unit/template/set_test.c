@@ -279,19 +279,20 @@ static const char *nested(struct buf *b, int n, const char *open, const char *mi
     return b->p;
 }
 
-static void a_step_is_a_node_a_command_a_round_or_a_piece_of_a_long_result(void **state)
+static void steps_count_instructions_and_long_results(void **state)
 {
     static const struct {
         const char *text;
         uint64_t steps;
     } rows[] = {
-        { "a{{ 1 }}b", 3 + 1 },
-        { "{{ 1 | print (print) }}", 1 + 3 },
-        { "{{ range 3 }}a{{ end }}", 2 + 3 * 2 },
-        { "{{ range 300 }}{{ end }}", 2 + 300 },
-        { "{{ $x := printf \"%1023d\" 1 }}{{ 1 }}", 4 },
-        { "{{ $x := printf \"%1024d\" 1 }}{{ 1 }}", 4 + 8 },
-        { "{{ $x := printf \"%128000d\" 1 }}{{ 1 }}", 4 + 1000 },
+        /* Each text ends with OP_RETURN, which is the last 1. */
+        { "a{{ 1 }}b", 4 + 1 },
+        { "{{ 1 | print (print) }}", 4 + 1 },
+        { "{{ range 3 }}a{{ end }}", 2 + 3 * 2 + 1 },
+        { "{{ range 300 }}{{ end }}", 2 + 300 + 1 },
+        { "{{ $x := printf \"%1023d\" 1 }}", 4 + 1 },
+        { "{{ $x := printf \"%1024d\" 1 }}", 4 + 8 + 1 },
+        { "{{ $x := printf \"%128000d\" 1 }}", 4 + 1000 + 1 },
     };
     struct fixture f;
     (void)state;
@@ -300,7 +301,7 @@ static void a_step_is_a_node_a_command_a_round_or_a_piece_of_a_long_result(void 
         assert_true(render(&f, &(struct template_run){ .steps_max = rows[i].steps }, rows[i].text));
         says(&f, &(struct template_run){ .steps_max = rows[i].steps - 1 }, false, rows[i].text, ERR_LIMIT, "the template takes too many steps");
     }
-    says(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT, "template: : the template takes too many steps");
+    says(&f, &(struct template_run){ .steps_max = 1 }, false, "a{{ 1 }}", ERR_LIMIT, "at <1>: the template takes too many steps");
     end(&f);
 }
 
@@ -329,8 +330,8 @@ static void the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time(
         uint64_t told[4];
     } rows[] = {
         { "{{ range 900 }}{{ end }}", { 256, 256, 256 } },
-        { "{{ match `\\pL{2}x` . }}", { 2 + 4096, compilation, search } },
-        { "{{ reReplaceAll `\\pL{2}x` `` . }}", { 2 + 4096, compilation, search * (1 + sizeof subject / 64) } },
+        { "{{ match `\\pL{2}x` . }}", { 3 + 4096, compilation, search } },
+        { "{{ reReplaceAll `\\pL{2}x` `` . }}", { 4 + 4096, compilation, search * (1 + sizeof subject / 64) } },
     };
     const struct template_run run = { .data = tval_str(str_of(memset(subject, 'a', sizeof subject), sizeof subject)),
                                       .hooks = &(struct template_hooks){ .arg = &l, .spend = note }, .steps_max = 1023 };
@@ -430,11 +431,11 @@ static void output_ends_at_the_tighter_of_two_bounds(void **state)
     begin(&f, "");
     for (size_t limit = 3; limit <= 5; limit++) {
         f.out.limit_bytes = limit;
-        says(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT, "at <{{12345}}>: the output is too large");
+        says(&f, &run, false, "{{ 12345 }}{{ .X }}", ERR_LIMIT, "at <12345>: the output is too large");
         assert_int_equal(f.out.overflow, limit <= 4);
         assert_int_equal(f.out.limit_bytes, limit);
     }
-    says(&f, &run, false, "12345{{ 1 }}", ERR_LIMIT, "at <1>: the output is too large");
+    says(&f, &run, false, "12345{{ 1 }}", ERR_LIMIT, "at <12345>: the output is too large");
     says(&f, &run, false, "12345", ERR_LIMIT, "the output is too large");
     f.out.overflow = true;
     assert_true(template_render_text(f.r, &run, STR_EMPTY, &f.out, &f.err));
@@ -472,33 +473,88 @@ static void depth_is_of_what_is_open_and_not_of_what_was(void **state)
     says(&f, &run, false, "{{ template `r` }}", ERR_LIMIT, ")");
     assert_non_null(strstr(f.err.text, ": exceeded maximum template depth ("));
     says(&f, &run, false, "{{ template `p` }}", ERR_LIMIT, ")");
-    buf_reset(&text);
-    for (int i = 0; i <= TEMPLATE_DEPTH_MAX; i++)
-        buf_printf(&text, "{{ define `%d` }}{{ template `%d` }}{{ end }}", i, i + 1);
-    buf_c(&text, "{{ template `0` }}");
-    says(&f, &run, true, text.p, ERR_INVALID, " too deeply");
     buf_deinit(&text);
     end(&f);
 }
 
-static void the_escaper_bounds_its_work_and_the_literals_of_a_script(void **state)
+static void frames_survive_growth_of_the_stack(void **state)
+{
+    struct fixture f;
+    struct buf text = { 0 };
+    (void)state;
+    begin(&f, "{{ define `r` }}{{ $n := len . }}{{ if . }}{{ template `r` slice . 1 }}{{ end }}"
+              "{{ if ne $n (len $) }}!{{ end }}{{ end }}");
+    struct template_run run = { .data = tval_str(str_c(nested(&text, TEMPLATE_DEPTH_MAX - 1, "a", "", ""))) };
+    says(&f, &run, false, "a{{ template `r` . }}b", ERR_NONE, "ab");
+    says(&f, &run, false, "{{ template `r` print . 1 }}", ERR_LIMIT, "exceeded maximum template depth (1000)");
+    run.memory_bytes_max = 100000;
+    says(&f, &run, false, "{{ define `e` }}{{ template `e` }}{{ end }}{{ template `e` }}", ERR_LIMIT, "takes too much memory");
+    buf_deinit(&text);
+    end(&f);
+}
+
+static void variables_in_scope_are_limited(void **state)
+{
+    struct fixture f;
+    struct buf text = { 0 };
+    const struct template_run run = { 0 };
+    (void)state;
+    begin(&f, "");
+    says(&f, &run, false, nested(&text, 1024, "{{ $x := 1 }}", "{{ $x }}", ""), ERR_NONE, "1");
+    says(&f, &run, false, nested(&text, 1025, "{{ $x := 1 }}", "", ""), ERR_LIMIT, "more than 1024 variables are in scope");
+    says(&f, &run, false, nested(&text, 2000, "", "{{ $x := 1 }}", "{{ $x = 2 }}{{ if $y := 0 }}{{ end }}"), ERR_NONE, "");
+    buf_deinit(&text);
+    end(&f);
+}
+
+static void route_label_nesting_is_limited(void **state)
+{
+    struct fixture f;
+    struct arena a;
+    struct label chain[16];
+    (void)state;
+    begin(&f, "");
+    arena_init(&a, ARENA_NO_LIMIT);
+    for (int i = 0; i < 16; i++)
+        chain[i] = (struct label){ arena_printf(&a, "%c", 'a' + i), arena_printf(&a, "{{ routeLabels `%c` }}", 'b' + i) };
+    const struct template_run run = { .hooks = &(struct template_hooks){ .route_labels = { chain, ARRAY_LEN(chain) } } };
+    assert_true(render(&f, &run, "{{ routeLabels `b` }}"));
+    assert_false(render(&f, &run, "{{ routeLabels `a` }}"));
+    assert_int_equal(f.err.code, ERR_LIMIT);
+    arena_deinit(&a);
+    end(&f);
+}
+
+static void script_template_literal_nesting_is_limited(void **state)
 {
     struct fixture f;
     struct buf text = { 0 }, literals = { 0 };
     const struct template_run run = { 0 };
     (void)state;
     begin(&f, "");
-    nested(&text, 18500, "<a>", "", "");
-    says(&f, &run, true, text.p, ERR_NONE, text.p);
-    says(&f, &run, true, nested(&text, 19200, "<a>", "{{ 1 }}", ""), ERR_INVALID, "html/template: the template is too complex to be escaped");
-    for (int n = 8; n <= 9; n++) {
+    for (int n = 32; n <= 33; n++) {
         buf_reset(&text);
         buf_printf(&text, "<script>%s</script>", nested(&literals, n, "`${", "1", "}`"));
-        says(&f, &run, true, text.p, n == 8 ? ERR_NONE : ERR_INVALID,
-             n == 8 ? text.p : "JS template literals nested too deeply: \"${1}`}`}`}`}`}`}`}`}`</script>\"");
+        says(&f, &run, true, text.p, n == 32 ? ERR_NONE : ERR_INVALID,
+             n == 32 ? text.p : "template literal is nested too deeply at \"${1}`}`}`}`}`}`}`}`}\"");
     }
     buf_deinit(&text);
     buf_deinit(&literals);
+    end(&f);
+}
+
+static void warm_html_rendering_does_not_allocate(void **state)
+{
+    struct fixture f;
+    const struct template_run run = { .data = tval_str(STR("a b")) };
+    const char *text = "<!-- c --><a href='/{{ . }}'>{{ len . }}</a>", *want = "<a href='/a%20b'>3</a>";
+    (void)state;
+    begin(&f, "");
+    for (int i = 0; i < 3; i++)
+        says(&f, &run, true, text, ERR_NONE, want);
+    uint64_t before = alloc_count();
+    says(&f, &run, true, text, ERR_NONE, want);
+    assert_int_equal(alloc_count() - before, 0);
     end(&f);
 }
 
@@ -531,7 +587,7 @@ static void one_text_is_compiled_for_each_name_and_each_engine(void **state)
     says(&f, &(struct template_run){ .name = STR("a") }, false, "b{{ `<` }}", ERR_NONE, "b<");
     says(&f, &(struct template_run){ .name = STR("a") }, false, "{{ nil }}", ERR_INVALID, "a:1:3: executing \"a\" at <nil>: nil is not a command");
     says(&f, &(struct template_run){ .name = STR("b") }, false, "{{ nil }}", ERR_INVALID, "b:1:3: executing \"b\" at <nil>: nil is not a command");
-    says(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID, "html/template:b: expected space, attr name, or end of tag, but got \"=\"");
+    says(&f, &(struct template_run){ .name = STR("b") }, true, "<a =", ERR_INVALID, "b:1:0: executing \"b\" at <<a =>: unexpected character in an HTML tag at \"=\"");
     says(&f, &(struct template_run){ .name = STR("x.tmpl"), .data = tval_bool(true) }, false,
          "a{{ if . }}{{ template `x.tmpl` false }}{{ end }}", ERR_NONE, "aa");
     says(&f, &(struct template_run){ 0 }, false, "\n\n{{ end }}", ERR_INVALID, "unexpected {{end}}");
@@ -639,7 +695,7 @@ int main(void)
         cmocka_unit_test(checks_know_the_engines_own_functions_only),
         cmocka_unit_test(warm_renderings_stay_off_the_heap),
         cmocka_unit_test(expressions_made_in_a_loop_do_not_pile_up),
-        cmocka_unit_test(a_step_is_a_node_a_command_a_round_or_a_piece_of_a_long_result),
+        cmocka_unit_test(steps_count_instructions_and_long_results),
         cmocka_unit_test(the_hook_hears_of_steps_and_of_expressions_and_may_refuse_each_time),
         cmocka_unit_test(an_expression_is_compiled_once_until_there_are_too_many),
         cmocka_unit_test(memory_counts_from_where_the_callers_arena_was),
@@ -648,7 +704,11 @@ int main(void)
         cmocka_unit_test(output_ends_at_the_tighter_of_two_bounds),
         cmocka_unit_test(values_nest_as_deep_as_printers_follow),
         cmocka_unit_test(depth_is_of_what_is_open_and_not_of_what_was),
-        cmocka_unit_test(the_escaper_bounds_its_work_and_the_literals_of_a_script),
+        cmocka_unit_test(frames_survive_growth_of_the_stack),
+        cmocka_unit_test(variables_in_scope_are_limited),
+        cmocka_unit_test(route_label_nesting_is_limited),
+        cmocka_unit_test(script_template_literal_nesting_is_limited),
+        cmocka_unit_test(warm_html_rendering_does_not_allocate),
         cmocka_unit_test(a_text_has_a_greatest_length),
         cmocka_unit_test(one_text_is_compiled_for_each_name_and_each_engine),
         cmocka_unit_test(a_renderer_forgets_its_texts_when_they_are_too_many),

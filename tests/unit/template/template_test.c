@@ -1,10 +1,10 @@
-/* Templates and what they render, as text. Results are those of Go 1.26 with each peer's functions, and so are the words of all
- * but the rarest errors.
+/* Templates and what they render, as text. The results are those of Go 1.26 with the functions of Alertmanager and Prometheus,
+ * except in scenarios that say otherwise. The usual error messages are Go's too; the others are snapshots.
  *
  *     file NAME TEXT             adds definitions to the set
  *     text TEXT, html TEXT       rendered as Alertmanager does
  *     prometheus TEXT            rendered as Prometheus does
- *     contexts BEFORE TEXT       TEXT with the escaper's context in brackets wherever a further byte of it changes that
+ *     probe TEXT                 rendered as HTML, with an action that prints a:<.$ in place of each @
  *
  * The dot is the map that data() makes. */
 #include "lib/scenario_bytes.h"
@@ -161,11 +161,11 @@ static bool render(struct template_set *in, bool html, struct str text, struct b
     return ok;
 }
 
-static void say_rendered(struct template_set *in, bool html)
+static void say_rendered(struct template_set *in, bool html, struct str text)
 {
     struct buf out = { 0 };
     struct err err = { 0 };
-    if (render(in, html, scenario_bytes(1), &out, &err))
+    if (render(in, html, text, &out, &err))
         scenario_say_take(&out);
     else
         scenario_say_err(&err);
@@ -181,61 +181,36 @@ static void file(void)
 
 static void text(void)
 {
-    say_rendered(set, false);
+    say_rendered(set, false, scenario_bytes(1));
 }
 
 static void html(void)
 {
-    say_rendered(set, true);
+    say_rendered(set, true, scenario_bytes(1));
 }
 
 static void prometheus(void)
 {
     struct template_set *own = template_set_new(TEMPLATE_PROMETHEUS);
-    say_rendered(own, false);
+    say_rendered(own, false, scenario_bytes(1));
     template_set_release(own);
 }
 
-/* A text that ends anywhere but between elements is refused, and the error says where. What is as in plain text is left out. */
-static struct str context_after(struct str text)
+static void probe(void)
 {
-    static const struct str usual[] = { STR_INIT("delimNone"), STR_INIT("urlPartNone"), STR_INIT("jsCtxRegexp"), STR_INIT("[]"),
-                                        STR_INIT("attrNone"),  STR_INIT("elementNone"), STR_INIT("<nil>}") };
-    const struct str opening = STR("html/template: ends in a non-text context: {state");
-    struct buf out = { 0 };
-    struct err err = { 0 };
-    bool ok = render(set, true, text, &out, &err);
-    buf_deinit(&out);
-    if (ok || !str_starts(err_text(&err), opening))
-        return ok ? STR("Text") : STR("Error");
-    for (struct str rest = str_from(err_text(&err), opening.n), word; str_split(&rest, ' ', &word);)
-        if (!str_among(usual, ARRAY_LEN(usual), word))
-            buf_printf(&out, out.n ? " %.*s" : "%.*s", STR_ARG(word));
-    return arena_str_take(scenario_arena(), &out);
-}
-
-static void contexts(void)
-{
-    struct str before = scenario_bytes(1), text = scenario_bytes(2), last = context_after(before);
-    struct buf all = { 0 }, line = { 0 };
-    buf_str(&all, before);
-    for (size_t i = 0; i < text.n; i++) {
-        buf_byte(&all, text.p[i]);
-        buf_printf(&line, text.p[i] == '\n' ? "\\x%02x" : "%c", text.p[i]);
-        struct str now = context_after(buf_view(&all));
-        if (!str_eq(now, last))
-            buf_printf(&line, "[%.*s]", STR_ARG(now));
-        if (i + 1 == text.n || (line.n > 80 && !str_eq(now, last)))
-            scenario_say_take(&line);
-        last = now;
+    struct buf source = { 0 };
+    struct str rest = scenario_bytes(1), part;
+    for (const char *action = ""; str_split(&rest, '@', &part); action = "{{`a:<.$`}}") {
+        buf_c(&source, action);
+        buf_str(&source, part);
     }
-    buf_deinit(&all);
+    say_rendered(set, true, arena_str_take(scenario_arena(), &source));
 }
 
 int main(void)
 {
     static const struct scenario_verb verbs[] = {
-        { "file", file }, { "text", text }, { "html", html }, { "prometheus", prometheus }, { "contexts", contexts }, { 0 },
+        { "file", file }, { "text", text }, { "html", html }, { "prometheus", prometheus }, { "probe", probe }, { 0 },
     };
     static const char *const paths[] = {
         "tests/unit/template/syntax.scn", "tests/unit/template/exec.scn",          "tests/unit/template/functions.scn",

@@ -59,19 +59,27 @@ static void literal_text_is_cleaned(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void contexts_that_do_not_meet_are_errors_before_any_output(void **state)
+static void malformed_html_fails_without_output(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "x{{ if true }}<p>{{ else }}<a href=\"{{ end }}", NULL, "branches end in different contexts" },
-        { "<a href=\"{{ if true }}/a{{ else }}/b?{{ end }}{{ 1 }}\">", NULL, "ambiguous context within a URL" },
-        { "<a title=\"", NULL, "ends in a non-text context" },
-        { "{{ template \"nope\" }}", NULL, "no such template \"nope\"" },
-        { "{{ 1 | html | print }}", NULL, "predefined escaper \"html\" disallowed" },
-        { "{{ range 2 }}<p title=\"{{ end }}", NULL, "on range loop re-entry" },
-        { "<a b\"c>", NULL, "in attribute name" },
+        { "x{{ if false }}<p>{{ else }}<a href=\"{{ end }}", NULL, "ends in a non-text context" },
+        { "x{{ 1 }}<a b\"c>", NULL, "unexpected character in an HTML tag" },
+        { "x<script>/[{{ 1 }}]/</script>", NULL, "cannot be escaped" },
     };
     check(rows, ARRAY_LEN(rows));
+
+    struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
+    struct template_renderer *renderer = template_renderer_new(set);
+    struct buf out = { 0 };
+    buf_c(&out, "before");
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        assert_false(template_render_html(renderer, &run, str_c(rows[i].text), &out, &(struct err){ 0 }));
+        assert_string_equal(out.p, "before");
+    }
+    buf_deinit(&out);
+    template_renderer_free(renderer);
+    template_set_release(set);
 }
 
 static void a_template_is_escaped_for_each_context_that_calls_it(void **state)
@@ -97,31 +105,30 @@ static void predefined_escapers_come_last_without_doubling(void **state)
     check(rows, ARRAY_LEN(rows));
 }
 
-static void an_error_at_the_end_of_a_chain_of_calls_is_found_once(void **state)
+static void repeated_text_is_edited_for_each_context(void **state)
+{
+    (void)state;
+    static const struct rendering rows[] = {
+        { "{{ define `t` }}<!--a-->{{ end }}{{ range 2 }}{{ template `t` }}<b c='{{ template `t` }}'>"
+          "<title>{{ template `t` }}</title>{{ end }}",
+          "<b c='<!--a-->'><title>&lt;!--a--></title><b c='<!--a-->'><title>&lt;!--a--></title>", NULL },
+        /* The text "=" follows more different names than the cache keeps. */
+        { "<b{{ range 12 }} {{ if eq . 11 }}on{{ end }}x{{ . }}={{ `a` }}{{ end }}>",
+          "<b x0=a x1=a x2=a x3=a x4=a x5=a x6=a x7=a x8=a x9=a x10=a onx11=&#34;a&#34;>", NULL },
+    };
+    check(rows, ARRAY_LEN(rows));
+}
+
+static void text_without_output_counts_as_steps(void **state)
 {
     (void)state;
     struct buf text = { 0 };
-    for (int i = 0; i < 40; i++)
-        buf_printf(&text, "{{ define \"%d\" }}{{ template \"%d\" }}{{ end }}", i, i + 1);
-    buf_c(&text, "{{ template \"0\" }}");
-    check(&(struct rendering){ text.p, NULL, "no such template \"40\"" }, 1);
+    buf_printf(&text, "{{ range 10000 }}<!--%0100000d-->{{ end }}", 0);
+    check(&(struct rendering){ text.p, NULL, "the template takes too many steps" }, 1);
+    buf_reset(&text);
+    buf_printf(&text, "{{ $l := list `a:%0100000d` }}{{ range 10000 }}<a href='{{ $l }}'>{{ end }}", 0);
+    check(&(struct rendering){ text.p, NULL, "the template takes too many steps" }, 1);
     buf_deinit(&text);
-}
-
-static void what_nested_ranges_make_again_and_again_counts_as_work(void **state)
-{
-    (void)state;
-    for (int call = 0; call < 2; call++) {
-        struct buf text = { 0 };
-        buf_printf(&text, "{{ define \"%0100000d\" }}{{ end }}", 0);
-        for (int i = 0; i < 10; i++)
-            buf_c(&text, "{{ range 0 }}");
-        buf_printf(&text, call ? "<a b='{{ template \"%0100000d\" }}'>" : "<!--a-->%0100000d", 0);
-        for (int i = 0; i < 10; i++)
-            buf_c(&text, "{{ end }}");
-        check(&(struct rendering){ text.p, NULL, "the template is too complex to be escaped" }, 1);
-        buf_deinit(&text);
-    }
 }
 
 int main(void)
@@ -130,11 +137,11 @@ int main(void)
         cmocka_unit_test(values_are_escaped_for_where_they_stand),
         cmocka_unit_test(safe_strings_are_trusted_where_they_fit),
         cmocka_unit_test(literal_text_is_cleaned),
-        cmocka_unit_test(contexts_that_do_not_meet_are_errors_before_any_output),
+        cmocka_unit_test(malformed_html_fails_without_output),
         cmocka_unit_test(a_template_is_escaped_for_each_context_that_calls_it),
         cmocka_unit_test(predefined_escapers_come_last_without_doubling),
-        cmocka_unit_test(an_error_at_the_end_of_a_chain_of_calls_is_found_once),
-        cmocka_unit_test(what_nested_ranges_make_again_and_again_counts_as_work),
+        cmocka_unit_test(repeated_text_is_edited_for_each_context),
+        cmocka_unit_test(text_without_output_counts_as_steps),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
