@@ -1,79 +1,16 @@
 /* What the alert thread does now and then. A round tells the other replicas how this one is (node_cards.h) and which alerts its rules
- * have ended in vain; the first tocsin of the member list whose disk works prolongs and ends acknowledgements (keeper/acks.h). */
+ * have ended in vain. */
 #include "alertmanager/alert_thread_int.h"
 
 #include "alertmanager/mesh_thread.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "io/clock_io.h"
-#include "keeper/acks.h"
 
 #include <stdlib.h>
 
-#define ACKS_PER_ROUND 64
 #define CLOCK_HOLDS_MS 3600000
 #define CLOCK_FIRST_MS 10000 /* for peers to say what time it is */
 #define NEWCOMER_MS    1000  /* for a new member to fetch the alerts that voices are of */
-
-/* ---- acknowledgements ---- */
-
-struct change {
-    struct api_ask ask;
-    struct arena arena;
-    const struct silence *silence;
-};
-
-static void changed(struct api_ask *q)
-{
-    struct change *c = container_of(q, struct change, ask);
-    if (!q->ok)
-        log_warn("An acknowledgement could not be changed", LOG_STR("silence", c->silence->id), LOG_ERR(&q->err));
-    silence_release(c->silence);
-    arena_deinit(&c->arena);
-    mem_free(c);
-}
-
-static void change(struct alert_thread *t, const struct keeper_ack_due *due, struct wire_time now)
-{
-    const struct silence *s = due->silence;
-    struct change *c = MEM_NEW(struct change);
-    arena_init(&c->arena, ARENA_NO_LIMIT);
-    c->silence = s;
-    c->ask = (struct api_ask){
-        .what = due->end ? API_SILENCE_EXPIRE : API_SILENCE_SET, .done = changed, .arena = &c->arena, .id = s->id,
-        .silence_spec = { .id = s->id, .sets = s->sets, .sets_count = s->sets_count, .starts_at = s->starts_at,
-                          .ends_at = wire_time_add_ms(now, KEEPER_ACK_MS), .created_by = s->created_by, .comment = s->comment,
-                          .annotations = s->annotations, .automatic = true },
-    };
-    alert_thread_handle_ask(t, &c->ask);
-}
-
-/* Those before this one could not keep a change, and so make none. */
-static bool stands_in(struct alert_thread *t)
-{
-    struct arena a;
-    struct api_ask q = { .arena = &a };
-    size_t troubled = 0, sound = 0;
-    arena_init(&a, ARENA_NO_LIMIT);
-    alert_rounds_nodes(t, &q);
-    for (const struct api_node *n = q.nodes; !n->self; n++) {
-        troubled += n->here && n->trouble.n;
-        sound += n->here && n->tocsin && !n->trouble.n;
-    }
-    arena_deinit(&a);
-    return troubled && !sound;
-}
-
-static void look_after_acks(struct alert_thread *t)
-{
-    struct keeper_ack_due due[ACKS_PER_ROUND];
-    struct wire_time now = clock_agreed();
-    if (keeper_is_stopping(t->keeper) || !(t->leads || stands_in(t)))
-        return;
-    size_t n = keeper_acks_due(t->keeper, now, due, ACKS_PER_ROUND, &t->acks);
-    for (size_t i = 0; i < n; i++)
-        change(t, &due[i], now);
-}
 
 /* ---- how this replica is ---- */
 
@@ -171,7 +108,6 @@ static void round_tick(void *arg)
 {
     struct alert_thread *t = arg;
     alert_rounds_clock(t);
-    look_after_acks(t);
     send_card(t, false);
     mind_next_edge(t);
     if (atomic_exchange(t->process->wants_memory, false)) {
@@ -222,15 +158,6 @@ void alert_rounds_newcomer(struct alert_thread *t)
     alert_rounds_soon(t);
     if (t->soon_timer.fire)
         loop_timer_in(t->loop, &t->newcomer_timer, NEWCOMER_MS);
-}
-
-void alert_rounds_members(struct alert_thread *t, const struct claim_members *members)
-{
-    size_t first = 0;
-    while (first < members->self && (!members->v[first].claims || members->v[first].absent))
-        first++;
-    t->leads = first == members->self;
-    alert_rounds_newcomer(t);
 }
 
 void alert_rounds_end(struct alert_thread *t)

@@ -195,8 +195,6 @@ static void perform_kept(struct alert_thread *t, struct keeper_effect *e)
         break;
     case KEEPER_ALERT:
         history_log_alert(t->history, clock_agreed_ms(), e->alert, e->fires, e->ended);
-        if (!e->fires && t->acks)
-            alert_rounds_soon(t);
         break;
     case KEEPER_LOG:
         if (log_enabled(e->level))
@@ -410,7 +408,7 @@ static void deliver(void *arg, struct mail *mail)
         t->has_upstream = false;
         for (size_t i = 0; i < m->members.n; i++)
             t->has_upstream = t->has_upstream || !(m->members.v[i].claims || m->members.v[i].absent);
-        alert_rounds_members(t, &m->members);
+        alert_rounds_newcomer(t);
         feed(t, &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = &m->members, .settled = m->settled });
         break;
     case MAIL_DELIVER:
@@ -662,7 +660,7 @@ struct alert_thread *alert_thread_start(const struct process *p, struct send_thr
                                         struct event_recorder *recorder, struct err *err)
 {
     struct alert_thread *t = MEM_NEW(struct alert_thread);
-    *t = (struct alert_thread){ .process = p, .send = send, .mesh = mesh, .recorder = recorder, .leads = true };
+    *t = (struct alert_thread){ .process = p, .send = send, .mesh = mesh, .recorder = recorder };
     t->events.instance = p->hostname;
     t->claims = (struct claim_outbox){ .send = mesh_thread_claim, .arg = mesh };
     lock_init(&t->lock);

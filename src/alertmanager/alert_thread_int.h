@@ -47,8 +47,6 @@ struct alert_thread {
     bool clock_compared;  /* there has been such a time; before, it is this machine's at the start that holds */
     int64_t clock_off_ms; /* that the log knows of */
     uint64_t config_hash;
-    bool leads;  /* the first of its kind in the member list */
-    size_t acks; /* acknowledgements at the last round */
     struct claim_outbox claims;
     mono_ms claims_sent; /* when a batch went last */
     struct api_ask **groups_waiting; /* until the dispatcher has loaded */
@@ -64,11 +62,10 @@ void alert_thread_perform(struct alert_thread *t);
 void alert_thread_arm(struct alert_thread *t, struct loop_timer *timer, mono_ms due); /* or stops it, if that is never */
 void alert_thread_cluster(struct alert_thread *t, struct arena *a, struct api_cluster *out);
 
-/* Rounds (alert_rounds.c): every 15 s the other replicas hear how this one is, and acknowledgements are looked after. */
+/* Rounds (alert_rounds.c): every 15 s the other replicas hear how this one is. */
 void alert_rounds_begin(struct alert_thread *t);
-void alert_rounds_soon(struct alert_thread *t); /* what others were told of this replica has changed, or an alert has ended */
+void alert_rounds_soon(struct alert_thread *t); /* what others were told of this replica has changed */
 void alert_rounds_newcomer(struct alert_thread *t); /* whoever is new hears how this one is, and what its rules say */
-void alert_rounds_members(struct alert_thread *t, const struct claim_members *members);
 void alert_rounds_clock(struct alert_thread *t); /* another replica's clock was heard */
 void alert_rounds_end(struct alert_thread *t); /* says good-bye */
 void alert_rounds_nodes(struct alert_thread *t, struct api_ask *q);

@@ -5,6 +5,7 @@
 #include "io/clock_io.h"
 #include "io/mailbox.h"
 #include "process/loop_thread.h"
+#include "silence/ack.h"
 #include "wire/varint.h"
 
 #define FILE_BYTES_MAX (HISTORY_BYTES_MAX / 2)
@@ -262,12 +263,40 @@ void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a
     history_log_catch_up(l);
 }
 
+/* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and differs from one in that it lists
+ * alerts. */
+static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack, enum history_kind kind)
+{
+    struct buf text = { 0 }, list = { 0 };
+    buf_printf(&text, "by %.*s", STR_ARG(ack->silence->created_by));
+    if (ack->silence->comment.n)
+        buf_printf(&text, ": %.*s", STR_ARG(ack->silence->comment));
+    if (kind == HISTORY_SILENCED) {
+        buf_c(&text, ", expires ");
+        rfc3339_write_ms(&text, ack->expires_at);
+    }
+
+    for (size_t i = 0; i < ack->alerts_count && i < NOTIFY_LISTED_MAX; i++)
+        history_list_add(&list, ack_fingerprint(ack, i), false);
+
+    add_own(l, &(struct history_event){ .kind = kind, .at = now, .group = ack->silence->id, .text = buf_view(&text),
+                                        .count = ack->alerts_count, .list = buf_view(&list) });
+    buf_deinit(&text);
+    buf_deinit(&list);
+}
+
 void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c)
 {
     const struct silence *s = c->silence;
     struct buf text = { 0 };
-    if (l->retention_ms == 0 || (c->kind == SILENCE_UPDATED && silence_is_ack(s))) /* prolonged, as every few minutes */
+    struct ack ack;
+    enum history_kind kind = c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_OVER : HISTORY_SILENCED;
+    if (l->retention_ms == 0)
         return;
+    if (ack_decode(s, &ack)) {
+        add_ack(l, now, &ack, kind);
+        return;
+    }
     buf_printf(&text, "%sby %.*s: %.*s", c->kind == SILENCE_UPDATED ? "changed " : "", STR_ARG(s->created_by), STR_ARG(s->comment));
     for (size_t i = 0; s->sets_count && i < s->sets[0].n; i++) {
         const struct matcher *m = &s->sets[0].v[i];
@@ -275,12 +304,11 @@ void history_log_silence(struct history_log *l, wall_ms now, const struct silenc
         buf_printf(&text, "%s%.*s%.*s\"%.*s\"", i ? ", " : " (", STR_ARG(m->name), STR_ARG(op), STR_ARG(m->value));
     }
     buf_str(&text, s->sets_count ? STR(")") : STR_EMPTY);
-    if (c->kind != SILENCE_EXPIRED_NOW && !silence_is_ack(s)) { /* that it runs out is nobody's doing, and no event */
+    if (c->kind != SILENCE_EXPIRED_NOW) { /* that it runs out is nobody's doing, and no event */
         buf_c(&text, " until ");
         rfc3339_write_ms(&text, s->ends_at);
     }
-    add_own(l, &(struct history_event){ .kind = c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_OVER : HISTORY_SILENCED,
-                                        .at = now, .group = s->id, .text = buf_view(&text) });
+    add_own(l, &(struct history_event){ .kind = kind, .at = now, .group = s->id, .text = buf_view(&text) });
     buf_deinit(&text);
 }
 

@@ -65,6 +65,7 @@ struct api {
     struct api_backend backend;
     enum matcher_mode mode;
     struct str version, revision; /* versionInfo: upstream's number, our revision */
+    int64_t ack_max_age_ms;       /* the lifetime of a new acknowledgement */
     /* The rendered route labels of a group, from the alerts that it holds now; NULL: none are shown. */
     struct labels (*route_labels)(void *arg, struct arena *a, const struct dispatch_view *v,
                                   const struct dispatch_group_row *g);
@@ -116,6 +117,7 @@ void api_get_silence(struct api_call *c);
 void api_post_silences(struct api_call *c);
 void api_delete_silence(struct api_call *c);
 void api_answer_no_silence(struct api_call *c); /* there is none by the id in the path */
+void api_post_acks(struct api_call *c); /* v2_acks.c */
 /* v2_summary.c */
 void api_get_session(struct api_call *c); /* also without the alert half */
 void api_get_flags(struct api_call *c);

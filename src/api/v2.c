@@ -154,6 +154,7 @@ static const struct api_route routes[] = {
     { { "GET", "/tocsin/flags" }, api_get_flags, 0 },
     { { "GET", "/tocsin/groups" }, api_get_summary, 0 },
     { { "GET", "/tocsin/alerts" }, api_get_group_alerts, 0 },
+    { { "POST", "/tocsin/acks" }, api_post_acks, 0 },
     { { "GET", "/tocsin/match" }, api_get_match, 0 },
     { { "GET", "/tocsin/events" }, api_get_events, 0 },
     { { "GET", "/tocsin/routes" }, api_get_routes, 0 },

@@ -2,6 +2,7 @@
  * `fingerprint` names one alert, `kind` is alert, group, notification, silence or cluster; `from` and `to` are times, `limit` says how many.
  * `receiver` is a name, `group` the id of one.
  * latest=true: of what a group's integration was told, only the last; failed=true: only what did not reach it.
+ * alertNames=true adds to each notification the names of the alerts that it contained.
  *
  * A view of the log is walked away from the alert thread; what was asked for is found or the end is reached. */
 #include "api/listing_int.h"
@@ -65,9 +66,19 @@ void listing_event_counts(struct buf *out, const struct history_event *e)
         buf_printf(out, " (%llu more cut by max_alerts)", (unsigned long long)e->cut);
 }
 
+/* A silence event that lists alerts is the creation or removal of an acknowledgement. */
+static const char *event_name(const struct history_event *e)
+{
+    if (e->kind == HISTORY_SILENCED && e->count)
+        return "acknowledgement";
+    if (e->kind == HISTORY_SILENCE_OVER && e->count)
+        return "removed acknowledgement";
+    return names[e->kind].text;
+}
+
 static void event_text(struct buf *out, const struct history_event *e, struct labels ls)
 {
-    buf_str(out, str_c(names[e->kind].text));
+    buf_c(out, event_name(e));
     if (e->receiver.n)
         buf_printf(out, " %.*s", STR_ARG(e->receiver));
     if (e->count)
@@ -87,7 +98,8 @@ struct events {
     struct str kind, receiver;
     uint64_t alert, group; /* ids; 0: any */
     int64_t from, to, limit;
-    bool latest, failed;
+    bool latest, failed, with_names;
+    struct map64 alert_names; /* with `with_names`: from fingerprint to struct str, in the request's arena */
     struct map64 told; /* with `latest`: groups and integrations that had their turn */
     struct map64 wanted, unwanted; /* by the filter: the alerts whose labels the history has */
 };
@@ -147,7 +159,23 @@ static bool matches(const struct events *ev, const struct history_event *e, stru
     return !all_known && labels_pass(&ev->filters, e, ls);
 }
 
-static void write_event(struct json_writer *w, const struct history_event *e, struct labels ls)
+/* Writes the distinct names of the alerts that a notification lists, as far as the history has their labels. */
+static void write_alert_names(struct json_writer *w, const struct events *ev, const struct history_event *e)
+{
+    struct map written = { 0 };
+    jw_key_array(w, STR("alertNames"));
+    for (size_t i = 0; i < history_list_count(e) && i < e->count - e->cut; i++) {
+        fingerprint fp;
+        history_list_at(e, i, &fp);
+        struct str *name = map64_get(&ev->alert_names, fp);
+        if (name && name->n && !map_put(&written, *name, name))
+            jw_str(w, *name);
+    }
+    jw_array_end(w);
+    map_deinit(&written);
+}
+
+static void write_event(struct json_writer *w, const struct events *ev, const struct history_event *e, struct labels ls)
 {
     struct buf text = { 0 };
     jw_object(w);
@@ -164,6 +192,8 @@ static void write_event(struct json_writer *w, const struct history_event *e, st
         fingerprint_write(&text, listing_group_id(e->group, receiver_of(e)));
         jw_kv(w, STR("groupId"), buf_view(&text));
     }
+    if (ev->with_names && (e->kind == HISTORY_SENT || e->kind == HISTORY_REFUSED))
+        write_alert_names(w, ev, e);
     if (e->group.n)
         jw_kv(w, STR("group"), e->group);
     if (e->node.n)
@@ -177,6 +207,7 @@ static void events_end(void *events)
 {
     struct events *ev = events;
     map64_deinit(&ev->told);
+    map64_deinit(&ev->alert_names);
     map64_deinit(&ev->wanted);
     map64_deinit(&ev->unwanted);
     matchers_deinit(&ev->filters);
@@ -201,7 +232,7 @@ static void history_done(struct api_ask *q)
         struct labels ls = listing_event_labels(&a, &e);
         if (!matches(ev, &e, ls))
             continue;
-        write_event(&w, &e, ls);
+        write_event(&w, ev, &e, ls);
         n++;
     }
     jw_array_end(&w);
@@ -215,14 +246,24 @@ static void history_done(struct api_ask *q)
 /* A walk of its own, since an alert's labels are older than its notifications. */
 static void sort_alerts(struct api_ask *q)
 {
+    const struct api_call *c = q->user;
     struct events *ev = q->state;
     struct arena a;
     struct history_event e;
     if (!api_ask_ok(q, 503, events_end))
         return;
-    for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a))
-        if (e.labels.n)
-            map64_put(matchers_match_bounded(&ev->filters, e.labels, 1) ? &ev->wanted : &ev->unwanted, labels_fingerprint(e.labels), ev);
+    for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a)) {
+        if (e.labels.n == 0)
+            continue;
+        fingerprint fp = labels_fingerprint(e.labels);
+        if (ev->filters.n)
+            map64_put(matchers_match_bounded(&ev->filters, e.labels, 1) ? &ev->wanted : &ev->unwanted, fp, ev);
+        if (ev->with_names && !map64_get(&ev->alert_names, fp)) {
+            struct str *name = ARENA_NEW(c->req->arena, struct str);
+            *name = arena_str(c->req->arena, labels_get(e.labels, STR("alertname")));
+            map64_put(&ev->alert_names, fp, name);
+        }
+    }
     arena_deinit(&a);
     history_view_free(q->history);
     api_ask(q->user, API_HISTORY, history_done);
@@ -247,6 +288,7 @@ void api_get_events(struct api_call *c)
     ev->receiver = http_param_get(&c->params, STR("receiver"));
     ev->latest = api_param_bool(c, STR("latest"), false);
     ev->failed = api_param_bool(c, STR("failed"), false);
+    ev->with_names = api_param_bool(c, STR("alertNames"), false);
     ev->limit = LIMIT_DEFAULT;
     ev->to = INT64_MAX;
     if (!listing_param_limit(c, &ev->limit) || !read_time(c, STR("from"), &ev->from) || !read_time(c, STR("to"), &ev->to) ||
@@ -255,5 +297,5 @@ void api_get_events(struct api_call *c)
         return;
     c->ask.state = ev;
     c->ask.takes_long = true;
-    api_ask(c, API_HISTORY, ev->filters.n ? sort_alerts : history_done);
+    api_ask(c, API_HISTORY, ev->filters.n || ev->with_names ? sort_alerts : history_done);
 }

@@ -17,6 +17,7 @@
 #include "base/num.h"
 #include "crypto/hash.h"
 #include "http/auth.h"
+#include "silence/ack.h"
 
 #include <stdlib.h>
 
@@ -26,6 +27,7 @@
 #define BY_MAX         16
 #define WORDS_MAX      16
 #define SEVERITIES_MAX 16
+#define NAMES_MAX      100
 
 /* ---- groups ---- */
 
@@ -44,8 +46,7 @@ struct sum_group {
 struct summary {
     struct listing l;
     void (*write)(struct summary *s, struct json_writer *w); /* the members of the answer */
-    struct silence_view *silences;
-    struct map acks; /* silences that are acknowledgements, by id */
+    struct ack_index *acks;
     bool acknowledged; /* they are shown */
     struct str words[WORDS_MAX]; /* each is in a label or an annotation */
     size_t words_count;
@@ -59,19 +60,17 @@ struct summary {
     size_t totals[STATES]; /* of alerts that pass, whatever states are shown */
 };
 
-static void find_acks(struct summary *s)
+static const struct ack *ack_of(const struct summary *s, const struct dispatch_alert_row *row)
 {
-    for (size_t i = 0; i < s->silences->n; i++)
-        if (silence_is_ack(s->silences->v[i]))
-            map_put(&s->acks, s->silences->v[i]->id, (void *)(uintptr_t)s->silences->v[i]);
+    bool firing = row->held || wire_time_cmp(row->ends_at, s->l.now) >= 0;
+    return firing ? ack_index_find(s->acks, row->alert, s->l.now) : NULL;
 }
 
 static enum state state_of(const struct summary *s, const struct dispatch_alert_row *row, const struct dispatch_group_row *group)
 {
-    for (size_t i = 0; i < row->silenced_by_count; i++)
-        if (!map_get(&s->acks, row->silenced_by[i]))
-            return SILENCED;
-    return row->silenced_by_count ? ACKNOWLEDGED : row->inhibited ? INHIBITED : group && group->muted_by_count ? MUTED : ACTIVE;
+    if (row->silenced_by_count)
+        return SILENCED;
+    return ack_of(s, row) ? ACKNOWLEDGED : row->inhibited ? INHIBITED : group && group->muted_by_count ? MUTED : ACTIVE;
 }
 
 static bool shown(const struct summary *s, enum state state)
@@ -187,8 +186,7 @@ static void summary_end(void *summary)
     for (size_t i = 0; i < s->groups_count; i++)
         mem_free(s->groups[i].alerts);
     mem_free(s->groups);
-    map_deinit(&s->acks);
-    silence_view_release(s->silences);
+    ack_index_free(s->acks);
     listing_end(&s->l);
 }
 
@@ -286,6 +284,108 @@ static void write_severities(struct summary *s, const struct sum_group *g)
     map_deinit(&seen);
 }
 
+/* Splits a group by alert name and writes, for each name, the count, the severities and the labels of a few alerts. Writes nothing
+ * if the alerts all have the same name. Names after the first NAMES_MAX are left out; `varying` has their total number. */
+static void write_alert_names(struct summary *s, const struct sum_group *g)
+{
+    struct json_writer *w = &s->l.json;
+    const struct dispatch_alert_row *rows = s->l.view->alerts;
+    struct sum_group parts[NAMES_MAX];
+    struct map index = { 0 };
+    size_t count = 0;
+    for (size_t i = 0; i < g->alerts_count; i++) {
+        struct str name = alert_label_value(rows[g->alerts[i]].alert, STR("alertname"));
+        struct sum_group *part = map_get(&index, name);
+        if (!part && count < NAMES_MAX) {
+            part = &parts[count++];
+            *part = (struct sum_group){ 0 };
+            map_put(&index, name, part);
+        }
+        if (part)
+            group_add(part, g->alerts[i], state_of(s, &rows[g->alerts[i]], g->row));
+    }
+
+    if (count > 1) {
+        jw_key_array(w, STR("alertNames"));
+        for (const struct sum_group *part = parts; part < parts + count; part++) {
+            jw_object(w);
+            jw_kv(w, STR("name"), alert_label_value(rows[part->alerts[0]].alert, STR("alertname")));
+            jw_kv_u64(w, STR("count"), part->alerts_count);
+            jw_kv_u64(w, STR("active"), part->states[ACTIVE]);
+            write_severities(s, part);
+            jw_key_array(w, STR("exampleLabels"));
+            for (size_t i = 0; i < part->alerts_count && i < EXAMPLES; i++) {
+                arena_reset(&s->l.labels);
+                labels_write_json(w, alert_labels(rows[part->alerts[i]].alert, &s->l.labels));
+            }
+            jw_array_end(w);
+            jw_object_end(w);
+        }
+        jw_array_end(w);
+    }
+
+    for (size_t i = 0; i < count; i++)
+        mem_free(parts[i].alerts);
+    map_deinit(&index);
+}
+
+/* Counts the alerts that one acknowledgement covers. */
+struct ack_tally {
+    const struct ack *ack;
+    size_t alerts;
+};
+struct ack_tallies {
+    struct map by_id;
+    struct ack_tally **v; /* in order of first appearance, so that equal responses have equal ETags */
+    size_t n, capacity;
+};
+
+static void tally_ack(struct summary *s, struct ack_tallies *tallies, const struct dispatch_alert_row *row)
+{
+    const struct ack *ack = ack_of(s, row);
+    if (!ack)
+        return;
+
+    struct ack_tally *tally = map_get(&tallies->by_id, ack->silence->id);
+    if (!tally) {
+        tally = ARENA_NEW(s->l.arena, struct ack_tally);
+        tally->ack = ack;
+        map_put(&tallies->by_id, ack->silence->id, tally);
+        ARENA_RESERVE(s->l.arena, tallies->v, tallies->capacity, tallies->n + 1);
+        tallies->v[tallies->n++] = tally;
+    }
+    tally->alerts++;
+}
+
+/* Writes how many alerts of the group each acknowledgement covers, or nothing if none is acknowledged. */
+static void write_group_acks(struct summary *s, const struct sum_group *g)
+{
+    struct ack_tallies tallies = { 0 };
+    for (size_t i = 0; i < g->alerts_count; i++)
+        tally_ack(s, &tallies, &s->l.view->alerts[g->alerts[i]]);
+
+    if (tallies.n) {
+        jw_key_object(&s->l.json, STR("ackCounts"));
+        for (size_t i = 0; i < tallies.n; i++)
+            jw_kv_u64(&s->l.json, tallies.v[i]->ack->silence->id, tallies.v[i]->alerts);
+        jw_object_end(&s->l.json);
+    }
+    map_deinit(&tallies.by_id);
+}
+
+/* Writes the ID of the acknowledgement for each of the first `limit` alerts that has one, by fingerprint. */
+static void write_acknowledged_by(struct summary *s, const struct sum_group *g, size_t limit)
+{
+    jw_key_object(&s->l.json, STR("acknowledgedBy"));
+    for (size_t i = 0; i < g->alerts_count && i < limit; i++) {
+        const struct dispatch_alert_row *row = &s->l.view->alerts[g->alerts[i]];
+        const struct ack *ack = ack_of(s, row);
+        if (ack)
+            jw_kv(&s->l.json, arena_printf(s->l.arena, "%016llx", (unsigned long long)row->alert->fp), ack->silence->id);
+    }
+    jw_object_end(&s->l.json);
+}
+
 static void write_group(struct summary *s, const struct sum_group *g)
 {
     struct json_writer *w = &s->l.json;
@@ -303,6 +403,8 @@ static void write_group(struct summary *s, const struct sum_group *g)
     jw_kv_i64(w, STR("count"), (int64_t)g->alerts_count);
     write_states(w, "states", g->states);
     write_severities(s, g);
+    write_alert_names(s, g);
+    write_group_acks(s, g);
     api_write_time(w, STR("since"), since);
     write_alerts(s, g, "examples", EXAMPLES);
     jw_object_end(w);
@@ -318,16 +420,26 @@ static void write_receivers(struct summary *s)
     jw_array_end(w);
 }
 
-/* Who has taken care of what: the acknowledgements that are in force. */
+/* Writes the acknowledgements that cover at least one alert. Their counts do not depend on the request's filters. */
 static void write_acks(struct summary *s)
 {
     struct json_writer *w = &s->l.json;
-    const struct silence *ack;
+    struct ack_tallies tallies = { 0 };
+    for (size_t i = 0; s->l.view && i < s->l.view->alerts_count; i++)
+        tally_ack(s, &tallies, &s->l.view->alerts[i]);
+
     jw_key_object(w, STR("acks"));
-    for (size_t cursor = 0; (ack = map_next(&s->acks, &cursor)) != NULL;)
-        if (silence_state_at(ack, s->l.now) == SILENCE_ACTIVE)
-            jw_kv(w, ack->id, ack->created_by);
+    for (size_t i = 0; i < tallies.n; i++) {
+        const struct ack *ack = tallies.v[i]->ack;
+        jw_key_object(w, ack->silence->id);
+        jw_kv(w, STR("createdBy"), ack->silence->created_by);
+        jw_kv(w, STR("comment"), ack->silence->comment);
+        api_write_time(w, STR("expiresAt"), ack->expires_at);
+        jw_kv_u64(w, STR("alerts"), tallies.v[i]->alerts);
+        jw_object_end(w);
+    }
     jw_object_end(w);
+    map_deinit(&tallies.by_id);
 }
 
 /* ---- requests ---- */
@@ -351,14 +463,15 @@ static void answer_alerts(struct summary *s, struct json_writer *w)
             g = &s->groups[i];
     write_alerts(s, g, "alerts", (size_t)s->limit);
     jw_kv_u64(w, STR("total"), g->alerts_count);
+    write_acknowledged_by(s, g, (size_t)s->limit);
     write_acks(s);
 }
 
 static void answer_match(struct summary *s, struct json_writer *w)
 {
-    jw_kv_u64(w, STR("count"), s->totals[ACTIVE] + s->totals[INHIBITED] + s->totals[MUTED]);
+    jw_kv_u64(w, STR("count"), s->totals[ACTIVE] + s->totals[ACKNOWLEDGED] + s->totals[INHIBITED] + s->totals[MUTED]);
     write_states(w, "states", s->totals);
-    jw_kv_u64(w, STR("already"), s->totals[SILENCED] + s->totals[ACKNOWLEDGED]);
+    jw_kv_u64(w, STR("already"), s->totals[SILENCED]);
     jw_key_array(w, STR("groups"));
     for (size_t i = 0; i < s->groups_count; i++) {
         jw_object(w);
@@ -374,8 +487,8 @@ static void silences_came(struct api_ask *q)
     struct summary *s = q->state;
     if (!api_ask_ok(q, 500, summary_end))
         return;
-    s->silences = q->silences;
-    find_acks(s);
+    s->acks = ack_index_new(q->silences, s->l.now);
+    silence_view_release(q->silences);
     if (s->l.view)
         sum_up(s);
     api_body_begin(q->user, &s->l.json);

@@ -13,6 +13,7 @@
 #include "api/why_int.h"
 #include "model/duration.h"
 #include "model/matcher_effort.h"
+#include "silence/ack.h"
 
 #define ALERTS_MAX 3
 #define WAYS_MAX   32 /* of one alert */
@@ -55,6 +56,7 @@ struct subject {
     struct labels labels;
     struct str rule;  /* what holds it up there, in words */
     struct str muted; /* by silences and inhibitions now, in words */
+    struct str acknowledged; /* see describe_ack() */
     struct way *ways;
     size_t ways_count;
 };
@@ -84,12 +86,24 @@ static const struct dispatch_alert_row *row_of(const struct dispatch_view *v, fi
 
 static void write_silence(struct buf *text, const struct silence *s)
 {
-    buf_printf(text, "%s%s %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "", silence_is_ack(s) ? "acknowledgement" : "silence",
-               STR_ARG(s->id), STR_ARG(s->created_by), STR_ARG(s->comment));
-    if (silence_is_ack(s))
-        buf_c(text, "it is resolved");
-    else
-        say_time(text, "", wire_time_to_ms(s->ends_at));
+    buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "", STR_ARG(s->id), STR_ARG(s->created_by),
+               STR_ARG(s->comment));
+    say_time(text, "", wire_time_to_ms(s->ends_at));
+}
+
+/* Describes the acknowledgement that covers the subject. Returns an empty string if there is none. */
+static struct str describe_ack(struct why *w, const struct ack_index *acks, const struct subject *s)
+{
+    const struct ack *ack = s->row ? ack_index_find(acks, s->row->alert, w->l.now) : NULL;
+    if (!ack)
+        return STR_EMPTY;
+
+    struct buf text = { 0 };
+    buf_printf(&text, "by %.*s (%.*s)", STR_ARG(ack->silence->created_by), STR_ARG(ack->silence->id));
+    if (ack->silence->comment.n)
+        buf_printf(&text, ", \"%.*s\"", STR_ARG(ack->silence->comment));
+    say_time(&text, ", until it resolves or until ", wire_time_to_ms(ack->expires_at));
+    return arena_str_take(w->l.arena, &text);
 }
 
 static bool would_inhibit(const struct inhibit_rule *r, struct labels source, struct labels target)
@@ -520,6 +534,9 @@ static void say_answer(struct why *w, const struct subject *s, struct buf *text)
         buf_c(text, "It does not fire, and this replica has no record of when it did; another may have. ");
     if (is_known(s))
         say_attempts(s, text);
+    if (s->acknowledged.n)
+        buf_printf(text, "The alert is acknowledged %.*s. Its group is not repeated while all of its firing alerts are acknowledged. ",
+                   STR_ARG(s->acknowledged));
     if (s->rule.n)
         buf_printf(text, "Its rule %.*s. ", STR_ARG(s->rule));
     if (s->muted.n)
@@ -659,6 +676,10 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
         buf_printf(&text, " %.*s", STR_ARG(s->was_muted.text));
     }
     step(out, "muted by", s->muted.n ? STOPS : PASSES, &text);
+    if (s->acknowledged.n) {
+        buf_str(&text, s->acknowledged);
+        step(out, "ack", OPEN, &text);
+    }
     for (size_t i = 0; i < s->ways_count; i++)
         write_way(w, s, &s->ways[i], out, &text);
     for (const struct said *t = s->said; t; t = t->next)
@@ -711,12 +732,15 @@ static void past_done(struct api_ask *q)
     read_lives(w, q->history);
     history_view_free(q->history);
     q->ways = arena_alloc_array(w->l.arena, ALERTS_MAX * WAYS_MAX, sizeof(struct api_way *));
+    struct ack_index *acks = ack_index_new(w->silences, w->l.now);
     for (struct subject *s = w->subjects; s < w->subjects + w->subjects_count; s++) {
         s->muted = muting(w, s);
+        s->acknowledged = describe_ack(w, acks, s);
         find_ways(w, s);
         for (size_t i = 0; i < s->ways_count; i++)
             q->ways[q->ways_count++] = &s->ways[i].ask;
     }
+    ack_index_free(acks);
     api_ask(q->user, API_HISTORY, history_done);
 }
 

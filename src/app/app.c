@@ -327,6 +327,7 @@ static void prepare_web(struct app *a)
     a->api.mode = features_matcher_mode(&a->process.features);
     a->api.version = STR(VERSION_OF_ALERTMANAGER);
     a->api.revision = STR("tocsin-" TOCSIN_VERSION);
+    a->api.ack_max_age_ms = a->o->ack_max_age_ms;
     a->api.route_labels = alert_half_route_labels;
     a->api.flags = flag_list(&a->arena, &tocsin_command, a->o, &a->api.flags_count);
     a->web.api = a->has_alerts ? &a->api : NULL;
@@ -385,6 +386,7 @@ static bool check_options(const struct options *o, const struct features *f, boo
 {
     bool ok = check_positive("data retention", o->data_retention_ns, err) &&
               check_positive("data maintenance interval", o->data_maintenance_interval_ns, err) &&
+              check_positive("--alerts.ack-max-age", o->ack_max_age_ms, err) &&
               check_positive("alerts GC interval", o->alerts_gc_interval_ns, err) &&
               check_positive("dispatch maintenance interval", o->dispatch_maintenance_interval_ns, err);
     if (ok && o->cluster_listen_address.n)

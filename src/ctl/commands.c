@@ -90,8 +90,7 @@ static const struct flag alert_ack_flags[] = {
       "Select one alert by its fingerprint, or by a unique prefix of it.",
       .placeholder = "FINGERPRINT"),
     AUTHOR,
-    F(STR, comment, "comment", 'c', NULL,
-      "Note to store with the acknowledgement. The default is \"acknowledged\"."),
+    F(STR, comment, "comment", 'c', NULL, "Note to store with the acknowledgement."),
 };
 
 static const struct command alert_commands[] = {
@@ -144,9 +143,10 @@ static const struct command alert_commands[] = {
         FLAGS(alert_ack_flags),
         ARGS(matcher_args),
         .help =
-            "Mute alerts until they resolve.\n\n"
-            "An acknowledgement is a silence that ends when its alerts resolve. Alertmanager does "
-            "not have this feature and ends the silence after 15 minutes.\n\n" MATCHER_SYNTAX,
+            "Acknowledge firing alerts to stop their repeated notifications.\n\n"
+            "The acknowledgement covers only the alerts that match now. It ends for each alert "
+            "when that alert resolves, or after the server's --alerts.ack-max-age. To remove it, "
+            "pass the printed ID to \"silence expire\".\n\n" MATCHER_SYNTAX,
         .examples = "% alert ack DiskFull instance=db1 -c 'Deleting old backups'",
     },
 };

@@ -1,17 +1,15 @@
-/* amtool silence add, and alert ack: a silence that ends with the alerts that it mutes. */
+/* The subcommands `silence add` and `alert ack`. Both select alerts by matchers or by --alert. */
 #include "ctl/alerts_int.h"
 #include "ctl/silences_int.h"
 
 #include "io/clock_io.h"
 #include "model/matcher_json.h"
+#include "silence/ack.h"
 
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
-
-/* docs/api.md, "Acknowledge": a tocsin prolongs it as long as the alert fires; if none is left, that is how long it lasts. */
-#define ACK_MS ((int64_t)15 * 60 * 1000)
 
 struct new_silence {
     struct matchers matchers;
@@ -58,34 +56,41 @@ void silence_say_muted(struct ctl *c, const struct matchers *ms, const struct go
         fprintf(stderr, "%s: %s %zu %s now\n", c->name, later ? "begins later; its matchers hold for" : "mutes", n, n == 1 ? "alert" : "alerts");
 }
 
-/* The labels of --alert as matchers. */
-static bool match_one_alert(struct ctl *c, struct matchers *out)
+/* Returns the alert whose fingerprint begins with --alert. Returns NULL and sets c->err unless exactly one does. */
+static struct shown_alert *find_one_alert(struct ctl *c)
 {
     struct shown_alert *alerts, *found = NULL;
     struct str body, wanted = c->f.fingerprint;
-    size_t n;
-    *out = (struct matchers){ .n = 0 };
-    if (c->f.matchers.n)
-        return err_set(&c->err, ERR_INVALID, "--alert stands for the labels of that alert: matchers beside it are not taken");
-    if (!get_muted(c, out, &body) || !alerts_read(c, body, &alerts, &n))
-        return false;
-    for (size_t i = 0; i < n; i++) {
-        if (!str_starts(alerts[i].fingerprint, wanted))
-            continue;
-        if (found)
-            return err_set(&c->err, ERR_INVALID, "--alert: the fingerprints of several alerts begin with '%.*s'", STR_ARG(wanted));
-        found = &alerts[i];
+    size_t n, matches = 0;
+    if (c->f.matchers.n) {
+        err_set(&c->err, ERR_INVALID, "--alert stands for the labels of that alert: matchers beside it are not taken");
+        return NULL;
     }
-    if (!found)
-        return err_set(&c->err, ERR_NOT_FOUND, "--alert: no alert has the fingerprint '%.*s'", STR_ARG(wanted));
-    *out = alerts_matchers(c, found);
-    return true;
+    if (!get_muted(c, &(struct matchers){ .n = 0 }, &body) || !alerts_read(c, body, &alerts, &n))
+        return NULL;
+
+    for (size_t i = 0; i < n; i++) {
+        if (str_starts(alerts[i].fingerprint, wanted)) {
+            found = &alerts[i];
+            matches++;
+        }
+    }
+
+    if (matches > 1)
+        err_set(&c->err, ERR_INVALID, "--alert: the fingerprints of several alerts begin with '%.*s'", STR_ARG(wanted));
+    else if (matches == 0)
+        err_set(&c->err, ERR_NOT_FOUND, "--alert: no alert has the fingerprint '%.*s'", STR_ARG(wanted));
+    return matches == 1 ? found : NULL;
 }
 
 static bool read_wanted_alerts(struct ctl *c, struct matchers *out)
 {
-    if (c->f.fingerprint.n)
-        return match_one_alert(c, out);
+    if (c->f.fingerprint.n) {
+        const struct shown_alert *alert = find_one_alert(c);
+        if (alert)
+            *out = alerts_matchers(c, alert);
+        return alert != NULL;
+    }
     return ctl_parse_matchers(c, ctl_matcher_texts(c), out) && (out->n > 0 || err_set(&c->err, ERR_INVALID, "no matchers specified"));
 }
 
@@ -135,13 +140,55 @@ int ctl_silence_add(struct ctl *c)
     return ok ? 0 : ctl_fail(c);
 }
 
+/* Fetches the firing alerts that the arguments select. It is an error if there are none. */
+static bool select_alerts(struct ctl *c, struct shown_alert **alerts, size_t *count)
+{
+    if (c->f.fingerprint.n) {
+        *alerts = find_one_alert(c);
+        *count = 1;
+        return *alerts != NULL;
+    }
+
+    struct matchers matchers = { .n = 0 };
+    struct str body;
+    bool ok = read_wanted_alerts(c, &matchers) && get_muted(c, &matchers, &body) && alerts_read(c, body, alerts, count);
+    matchers_deinit(&matchers);
+    return ok && (*count > 0 || err_set(&c->err, ERR_NOT_FOUND, "no firing alert matches"));
+}
+
+/* Creates one acknowledgement for up to ACK_ALERTS_MAX alerts and prints its ID. */
+static bool post_ack(struct ctl *c, const struct shown_alert *alerts, size_t count)
+{
+    struct buf body = { 0 };
+    struct json_writer w;
+    json_writer_init(&w, &body);
+    jw_object(&w);
+    jw_kv(&w, STR("createdBy"), c->f.author.p ? c->f.author : user_name(c->arena));
+    jw_kv(&w, STR("comment"), c->f.comment.n ? c->f.comment : STR_EMPTY);
+    jw_key_array(&w, STR("fingerprints"));
+    for (size_t i = 0; i < count; i++)
+        jw_str(&w, alerts[i].fingerprint);
+    jw_array_end(&w);
+    jw_object_end(&w);
+
+    struct str response, id = STR_EMPTY, covered = STR_EMPTY, expires = STR_EMPTY;
+    const struct ctl_member members[] = { { "id", .text = &id }, { "alerts", .raw = &covered }, { "expiresAt", .text = &expires }, { 0 } };
+    if (!ctl_api_ok(c, "POST", STR("/tocsin/acks"), arena_str_take(c->arena, &body), "/tocsin/acks", "postAcks", &response) ||
+        !ctl_read_json(c->arena, response, members, &c->err))
+        return false;
+
+    buf_printf(&c->out, "%.*s\n", STR_ARG(id));
+    if (isatty(2) || c->f.verbose)
+        fprintf(stderr, "%s: acknowledged %.*s of %zu selected alerts until %.*s\n", c->name, STR_ARG(covered), count, STR_ARG(expires));
+    return true;
+}
+
 int ctl_alert_ack(struct ctl *c)
 {
-    struct label until = { STR("until"), STR("resolved") };
-    struct new_silence s = { .comment = c->f.comment.n ? c->f.comment : STR("acknowledged"), .start = { .t = clock_wall() },
-                             .annotations = { &until, 1 } };
-    s.end.t = wire_time_add_ms(s.start.t, ACK_MS);
-    bool ok = read_wanted_alerts(c, &s.matchers) && send(c, &s);
-    matchers_deinit(&s.matchers);
+    struct shown_alert *alerts = NULL;
+    size_t count = 0;
+    bool ok = select_alerts(c, &alerts, &count);
+    for (size_t done = 0; ok && done < count; done += ACK_ALERTS_MAX)
+        ok = post_ack(c, alerts + done, count - done < ACK_ALERTS_MAX ? count - done : ACK_ALERTS_MAX);
     return ok ? 0 : ctl_fail(c);
 }

@@ -16,6 +16,7 @@
 
 #include "base/mem.h"
 #include "base/stopwatch.h"
+#include "silence/ack.h"
 
 /* Alerts looked at per step and kind of work, and alerts taken in per step of a load, which makes groups, memos and texts:
  * each about a millisecond in release (bench/alert_core.c), well under the 5 ms that an event may take. */
@@ -34,6 +35,7 @@ static const int64_t DOUBT_MS = 5000; /* after so long, what senders said before
     METRIC(COUNTER, struct dispatch_stats, group_creation_given_up, "alertmanager_dispatcher_aggregation_group_creation_given_up_total", "Always 0, because creating an aggregation group cannot fail in tocsin."), \
     METRIC(COUNTER, struct dispatch_stats, writes_dispatcher, "alertmanager_alerts_subscriber_channel_writes_total", "Alert updates passed to the dispatcher and to the inhibitor.", "subscriber=dispatcher"), \
     METRIC(COUNTER, struct dispatch_stats, writes_inhibitor, "alertmanager_alerts_subscriber_channel_writes_total", "Alert updates passed to the dispatcher and to the inhibitor.", "subscriber=inhibitor"), \
+    METRIC(GAUGE, struct dispatch_stats, acknowledged, "tocsin_alerts_acknowledged", "Number of firing alerts that an acknowledgement covers."), \
     METRIC(GAUGE, struct dispatch_stats, held, "tocsin_alerts_held", "Alerts that expired while this process was down and are kept until their senders have had time to repeat them.")
 
 const struct metric_desc dispatch_metrics[] = { ROWS("state") };
@@ -545,10 +547,21 @@ static void collect_by_group(struct dispatch *d, struct wire_time now)
     }
 }
 
+static size_t count_acknowledged(struct dispatch *d, struct wire_time now)
+{
+    const struct ack_index *acks = silencer_acks(d->silencer, now);
+    const struct alert_slot *s;
+    size_t count = 0;
+    for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;)
+        count += alert_slot_state(s, now) != ALERT_RESOLVED && ack_index_find(acks, s->value, now);
+    return count;
+}
+
 void dispatch_collect(struct dispatch *d, struct wire_time now)
 {
     gauge_set(&d->stats.groups, (double)d->groups_count);
     gauge_set(&d->stats.held, (double)alert_store_held_count(d->alerts));
+    gauge_set(&d->stats.acknowledged, (double)count_acknowledged(d, now));
     if (d->phase == PHASE_IDLE)
         return;
     if (d->options.group_keys_in_metrics) {

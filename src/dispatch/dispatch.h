@@ -63,6 +63,7 @@ struct dispatch_stats {
     struct counter group_limit_reached, group_creation_retries, group_creation_given_up;
     struct counter writes_dispatcher, writes_inhibitor; /* alertmanager_alerts_subscriber_channel_writes_total */
     struct gauge held;                  /* tocsin_alerts_held */
+    struct gauge acknowledged;          /* tocsin_alerts_acknowledged */
 };
 extern const struct metric_desc dispatch_metrics[];
 extern const size_t dispatch_metrics_count;

@@ -42,7 +42,6 @@ enum snapshot_phase { SNAP_IDLE, SNAP_GC_SILENCES, SNAP_GC_NFLOG, SNAP_SETTLE, S
 
 struct keeper {
     struct keeper_options o;
-    struct wire_time opened;
     struct fs *fs;
     struct fs_file *lock;
     struct alert_store *alerts;

@@ -288,7 +288,6 @@ bool keeper_open(struct keeper *k, struct fs *fs, struct str dir, struct str own
     struct journal_stats stats = { 0 };
     ASSERT(!k->fs && !k->failing); /* once, before the first event */
     k->fs = fs;
-    k->opened = now.wall;
     for (size_t i = 0; i < KEEPER_FILES; i++)
         k->jobs[KEEPER_SNAPSHOT].files[i].path = arena_printf(&k->arena, "%.*s/%s", STR_ARG(dir), names[i]);
     arena_init(&r.arena, ARENA_NO_LIMIT);

@@ -427,6 +427,24 @@ void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *
     buf_deinit(&key);
 }
 
+void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, struct buf *record)
+{
+    if (wire_time_cmp(entry->expires_at, wire_time_add_ms(now, l->retention_ms / 2)) > 0)
+        return;
+
+    struct nflog_entry e = *entry;
+    e.timestamp = wire_time_add_ns(entry->timestamp, 1);
+    e.expires_at = wire_time_add_ms(now, l->retention_ms);
+
+    struct buf key = { 0 };
+    nflog_key_write(&key, e.group_key, &e.receiver);
+    buf_reset(&l->scratch);
+    write_record(&l->scratch, &e);
+    append_record(buf_view(&l->scratch), record);
+    put(l, buf_view(&key), buf_view(&l->scratch), e.timestamp, e.expires_at);
+    buf_deinit(&key);
+}
+
 bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max)
 {
     for (size_t seen = 0; *cursor < l->places_count && seen < count_max; seen++) {

@@ -78,6 +78,10 @@ MUST_CHECK bool nflog_newer(const struct nflog *l, uint64_t claim, struct wire_t
  * is too large for peers and files. */
 void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, int64_t repeat_interval_ms,
                struct buf *record);
+/* Makes an entry that nflog_query() returned expire one retention period after now. Does nothing while more than half of that period
+ * is left. The timestamp advances by one nanosecond so that peers accept the new record; the next repeat is due as before. The record
+ * is appended to `record` as by nflog_log(). */
+void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry, struct buf *record);
 /* Drops expired entries, looking at no more than count_max from *cursor on; true while there is more. */
 bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max);
 

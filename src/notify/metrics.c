@@ -26,6 +26,7 @@ static const double latency_bounds[] = { 1, 5, 10, 15, 20 };
     METRIC(COUNTER, struct notify_stats, claims_sent, "tocsin_claims_sent_total", "Send lease messages sent to peers."),         \
     METRIC(COUNTER, struct notify_stats, claims_heard, "tocsin_claims_heard_total", "Send lease messages from peers that carried new information."), \
     METRIC(COUNTER, struct notify_stats, claims_waited, "tocsin_claims_waited_total", "Delivery attempts postponed because a peer held the send lease."), \
+    METRIC(COUNTER, struct notify_stats, repeats_acknowledged, "tocsin_notification_repeats_skipped_total", "Number of times a due repeat was not sent because all firing alerts of the group were acknowledged."), \
     METRIC(COUNTER, struct notify_stats, claims_unanswered, "tocsin_claims_unanswered_total", "Delivery attempts started after a request for the send lease timed out.")
 
 #define ROWS(labels, failed_labels)                                                                                     \

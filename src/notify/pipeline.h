@@ -177,6 +177,7 @@ enum notify_reason notify_decide(const struct notify_question *q);
 struct notify_stats {
     struct metric_vec *notifications, *failed, *requests, *requests_failed, *latency;
     struct counter suppressed_silence, suppressed_inhibition, suppressed_mute_time, suppressed_active_time;
+    struct counter repeats_acknowledged;
     struct gauge receivers, integrations;
     struct counter claims_sent, claims_heard, claims_waited, claims_unanswered;
     struct gauge in_flight; /* attempts */

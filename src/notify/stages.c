@@ -6,8 +6,11 @@
  * T1  Stages up to "silence" only set `muted`; what is left of the flush is known when the last of them has passed.
  * T2  No attempt is made without the dedup stage having said so at this moment: a run that waited for anything comes back
  *     through "dedup".
- * T3  An entry is logged only by "record", only after a success. */
+ * T3  An entry is logged only by "record", only after a success. Skipping an acknowledged repeat changes only the
+ *     expiry of an entry. */
 #include "notify/notifier_int.h"
+
+#include "silence/ack.h"
 
 #include <stdlib.h>
 
@@ -333,6 +336,45 @@ static void mind_what_ended(struct stage_call *c, struct run *r, const struct to
     }
 }
 
+/* Passes the notification log record in nt->text, if there is one, to the journal and the peers. */
+static void publish_record(struct stage_call *c)
+{
+    if (c->nt->text.n == 0)
+        return;
+    struct notify_effect *e = notify_out_add(c->out, NOTIFY_RECORD);
+    e->bytes = arena_str(&c->out->arena, buf_view(&c->nt->text));
+}
+
+/* Returns true if every firing alert that the run would send is acknowledged. */
+static bool all_acknowledged(struct stage_call *c, const struct run *r)
+{
+    const struct notify_flush *f = r->flush;
+    const struct ack_index *acks = silencer_acks(c->nt->silencer, c->wall);
+    for (size_t i = 0; i < f->alerts_count; i++) {
+        const struct notify_alert *a = &f->alerts[i];
+        if (!a->muted && state_seen(r, i) == ALERT_FIRING && !ack_index_find(acks, a->slot->value, c->wall))
+            return false;
+        spend(c, 1);
+    }
+    return true;
+}
+
+/* Decides whether a repeat that is due is skipped because its alerts are acknowledged.
+ *
+ * A log entry expires after two repeat intervals unless a repeat replaces it. Without the entry, the group would be notified as new
+ * and its resolution would not be notified at all. Skipping a repeat therefore extends the entry. */
+static bool skip_acknowledged_repeat(struct stage_call *c, const struct run *r, const struct nflog_entry *entry)
+{
+    if (!all_acknowledged(c, r))
+        return false;
+
+    buf_reset(&c->nt->text);
+    nflog_extend(c->nt->log, c->wall, entry, &c->nt->text);
+    publish_record(c);
+    counter_add(&c->nt->stats.repeats_acknowledged, 1);
+    return true;
+}
+
 /* What the log says now. */
 static enum notify_reason decide(struct stage_call *c, struct run *r, struct nflog_entry *entry)
 {
@@ -351,7 +393,8 @@ static enum notify_reason decide(struct stage_call *c, struct run *r, struct nfl
     if (overtaken || r->look || f->left < r->left || any_fires_again(c, r))
         look_again(c, r, &told, overtaken || r->look);
     r->look = false;
-    return f->left ? compare(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
+    enum notify_reason reason = f->left ? compare(c, r, has_entry, entry) : NOTIFY_REASON_NONE;
+    return reason == NOTIFY_REASON_REPEAT && skip_acknowledged_repeat(c, r, entry) ? NOTIFY_REASON_NONE : reason;
 }
 
 static void count_once(struct stage_call *c, struct run *r)
@@ -551,10 +594,7 @@ static enum stage_result stage_record(struct stage_call *c, struct run *r)
     }
     buf_reset(&c->nt->text);
     nflog_log(c->nt->log, said, &entry, f->repeat_interval_ms, &c->nt->text);
-    if (c->nt->text.n) {
-        struct notify_effect *e = notify_out_add(c->out, NOTIFY_RECORD);
-        e->bytes = arena_str(&c->out->arena, buf_view(&c->nt->text));
-    }
+    publish_record(c);
     claims_logged(c->nt->claims, r->claim, notify_entry_time(c->nt, r->key));
     return STAGE_END;
 }

@@ -34,6 +34,7 @@ struct options {
     int64_t data_maintenance_interval_ns;
     int64_t silences_max;
     int64_t silences_max_size_bytes;
+    int64_t ack_max_age_ms;
     bool log_silences;
     int64_t alerts_gc_interval_ns;
     int64_t alerts_per_alertname_limit;

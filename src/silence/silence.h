@@ -56,8 +56,6 @@ void silence_release(const struct silence *s);
 /* By the clock t, but what its maker saw begin, or ended, has begun, or is over, whatever that clock says. */
 enum silence_state silence_state_at(const struct silence *s, struct wire_time t);
 bool silence_matches(const struct silence *s, struct labels ls); /* whatever its state */
-/* An acknowledgement: the annotation `until: resolved` says that it ends with what it mutes (keeper/acks.h). */
-bool silence_is_ack(const struct silence *s);
 
 struct silence_stats {
     struct gauge active, pending, expired; /* by silence_store_collect() */
@@ -91,7 +89,6 @@ struct silence_spec {
     struct wire_time starts_at, ends_at; /* WIRE_TIME_ZERO: not given */
     struct str created_by, comment;
     struct labels annotations;
-    bool automatic; /* an update that nobody asked for: it counts as made right after the last, and loses to any that was made elsewhere */
 };
 /* What a command would do: nothing is in force before silence_store_apply(), so that it can be written down first. For the
  * journal, the mesh and the log lines of --log.silences. */

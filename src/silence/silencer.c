@@ -11,6 +11,7 @@
  * M5  A list that would pass SILENCER_IDS_MAX is `partial`, and M2 does not hold for it. It serves while one of its entries is active;
  *     then it is made anew, of active ones. */
 #include "base/mem.h"
+#include "silence/ack.h"
 #include "silence/store_int.h"
 
 static const size_t CANDIDATES_MAX = 4096;  /* looked at in one go; more are a walk over all slots */
@@ -29,6 +30,8 @@ struct silencer {
     struct alert_store *alerts;
     uint32_t cursor; /* of the walk for the first queued entry; 0: it has not begun */
     struct arena labels; /* of the alert that is looked at */
+    struct ack_index *acks; /* NULL until it is first needed */
+    uint64_t acks_version;  /* the version of the silence store that acks was built from */
 };
 
 static void memo_free(struct memo *m)
@@ -70,6 +73,7 @@ void silencer_free(struct silencer *sl)
     while (silence_store_fresh(sl->silences))
         silence_store_fresh_done(sl->silences);
     sl->silences->has_silencer = false;
+    ack_index_free(sl->acks);
     arena_deinit(&sl->labels);
     mem_free(sl);
 }
@@ -289,4 +293,17 @@ size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_sl
 const struct silence *silencer_get(const struct silencer *sl, struct str id)
 {
     return silence_store_get(sl->silences, id);
+}
+
+const struct ack_index *silencer_acks(struct silencer *sl, struct wire_time now)
+{
+    if (sl->acks && sl->acks_version == sl->silences->version)
+        return sl->acks;
+
+    struct silence_view *view = silence_store_view(sl->silences);
+    ack_index_free(sl->acks);
+    sl->acks = ack_index_new(view, now);
+    sl->acks_version = view->version;
+    silence_view_release(view);
+    return sl->acks;
 }

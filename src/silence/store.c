@@ -414,7 +414,7 @@ bool silence_store_set(struct silence_store *st, struct wire_time now, const str
         return err_set(err, ERR_NOT_FOUND, "silence not found");
     bool in_place = prev && can_update(prev, spec, p.starts_at, now);
     if (in_place) {
-        p.updated_at = newer_than(spec->automatic ? prev->updated_at : now, prev);
+        p.updated_at = newer_than(now, prev);
         ASSERT(can_be_named(prev->id));
         memcpy(id_out, prev->id.p, prev->id.n < SILENCE_ID_TEXT ? prev->id.n : SILENCE_ID_TEXT);
     } else {

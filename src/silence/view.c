@@ -43,11 +43,6 @@ void silence_view_release(struct silence_view *v)
     mem_free(v);
 }
 
-bool silence_is_ack(const struct silence *s)
-{
-    return str_eq(labels_get(s->annotations, STR("until")), STR("resolved"));
-}
-
 bool silence_has_matchers(const struct silence *s, const struct matchers *filters)
 {
     for (size_t i = 0; i < filters->n; i++) {

@@ -73,12 +73,14 @@ def test_a_silence_by_fingerprint_mutes_that_alert_alone():
         assert code == 1 and why in err, err
 
 
-def test_an_acknowledgement_ends_with_the_alert():
+def test_ack_by_fingerprint_covers_that_alert():
     s = Server(CONFIG)
     post_alerts(s.port, *pods())
-    code, out, err = ctl([s], "alert", "ack", "PodCrashing", "pod=web-1", "-a", "ann")
+    fingerprint = get_json(s.port, "/api/v2/alerts")[0]["fingerprint"]
+    code, out, err = ctl([s], "alert", "ack", "--alert", fingerprint[:10], "-a", "ann")
+    assert code == 0, err
     made = get_json(s.port, "/api/v2/silence/" + out.strip())
-    assert code == 0 and made["annotations"] == {"until": "resolved"} and made["createdBy"] == "ann", err
+    assert made["annotations"]["ack_alerts"] == fingerprint and made["createdBy"] == "ann"
 
 
 def test_replicas_are_one_view_and_their_differences_are_named():

@@ -170,22 +170,6 @@ def test_who_starts_with_a_wrong_clock_beside_one_other_goes_by_what_most_had():
     assert samples(c.nodes[0].port)["tocsin_clock_off_seconds"] == 0
 
 
-def test_an_acknowledgement_ends_though_the_first_replica_has_a_full_disk():
-    with Tmpfs("1m") as disk:
-        c = Cluster()
-        first, second = c.nodes = [Node(c, i, extra=[f"--cluster.peer-name=n{i}"]) for i in range(2)]
-        first.begin(storage=disk.path)
-        second.begin()
-        c.wait_whole()
-        c.fire(["page"])
-        disk.fill()
-        wait_for("it refuses", lambda: call(first.port, "POST", "/api/v2/silences", silence({"n": "x"}, comment="c" * 2000))[0] == 500)
-        ack = post_silence(second.port, {**silence({"alertname": "page"}, ends=time.time() + 900), "annotations": {"until": "resolved"}})
-        c.fire(["page"], ends=time.time())
-        wait_for("its end", lambda: ack in second.silences("expired"), 45, 0.2)
-        first.kill()
-
-
 def test_rules_of_the_api_on_a_full_disk_neither_blame_the_client_nor_end_the_start():
     with Tmpfs("2m") as disk:
         def start():

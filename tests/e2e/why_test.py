@@ -394,22 +394,15 @@ def test_replicas_that_differ_or_are_gone_are_named():
     wait_for("who said good-bye is not missed", lambda: names[c.nodes[1].port] not in replicas(c.nodes[0].port), 30)
 
 
-def test_an_acknowledgement_ends_with_its_alert():
-    sink = strict_sink()
-    s = Server((config(sink)).replace("group_interval: 1s", "group_interval: 3s"))
-    firing = lambda: get_json(s.port, "/api/v2/tocsin/groups?filter=alertname%3DTold")
+def test_why_names_an_acknowledgement_until_the_alert_resolves():
+    s = Server(config(strict_sink()))
     post_alerts(s.port, alert("Told"))
     true_reason(s.port, "Told", FATES["Told"])
-    ack = silence({"alertname": "Told"}, author="ann", ends=time.time() + 900)
-    id = post_silence(s.port, {**ack, "annotations": {"until": "resolved"}})
-    wait_for("the alert to be acknowledged", lambda: firing()["totals"]["acknowledged"] == 1 and firing()["acks"] == {id: "ann"})
-    assert "acknowledgement" in why(s.port, "Told")["answer"]
-    on_disk(s, b"by silence")
+    assert run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{s.port}", "alert", "ack", "Told", "--author=ann"])[0] == 0
+    assert "The alert is acknowledged by ann" in why(s.port, "Told")["answer"]
     post_alerts(s.port, alert("Told", ends=time.time()))
-    wait_for("its end", lambda: get_json(s.port, f"/api/v2/silence/{id}")["status"]["state"] == "expired")
-    wait_for("the good news", lambda: [b["status"] for b in sink.bodies()] == ["firing", "resolved"])
-    assert "It was resolved" in why(s.port, "Told")["answer"], why(s.port, "Told")
-    true_reason(s.port, "Told", "of ann. pager/webhook[0] was told")
+    wait_for("the resolution", lambda: "It was resolved" in why(s.port, "Told")["answer"])
+    assert "acknowledged" not in why(s.port, "Told")["answer"]
 
 
 def test_one_that_never_met_its_peers_says_so():

@@ -1,4 +1,5 @@
 /* Silences from a peer or a file: what is accepted can be merged, asked, encoded and read again, with the same result. */
+#include "silence/ack.h"
 #include "silence/silence.h"
 #include "lib/silence_match.h"
 
@@ -26,6 +27,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct label l[] = { { STR("a"), STR("b") }, { STR("alertname"), STR("x") } };
         struct str ids[4];
         silence_store_match(b, now, labels_normalize(l, 2), ids, 4);
+        struct silence_view *view = silence_store_view(b);
+        ack_index_free(ack_index_new(view, now));
+        silence_view_release(view);
         struct buf once = { 0 }, twice = { 0 };
         uint64_t cursor = 0;
         silence_store_snapshot(b, &cursor, SIZE_MAX, &once);

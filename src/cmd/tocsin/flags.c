@@ -44,6 +44,7 @@ static const struct flag flags[] = {
     F(I64, silences_max_size_bytes, "silences.max-silence-size-bytes", "0", "Reject a silence whose encoded form is larger than this. 0 or less disables the limit."),
     F(BOOL, log_silences, "log.silences", "false", "Write a log message whenever a silence is created, updated or expired."),
     F(GO_DURATION, alerts_gc_interval_ns, "alerts.gc-interval", "30m", "How often resolved alerts are removed from memory."),
+    F(PROM_DURATION, ack_max_age_ms, "alerts.ack-max-age", "24h", "Time after which an acknowledgement expires and its alerts are repeated again."),
     F(I64, alerts_per_alertname_limit, "alerts.per-alertname-limit", "0", "Drop a new alert while this many with the same alertname are active. 0 or less disables the limit."),
     F(GO_DURATION, dispatch_start_delay_ns, "dispatch.start-delay", "0s", "Send no notifications for this long after startup, so that senders can post their alerts again."),
     F(GO_DURATION, dispatch_maintenance_interval_ns, "dispatch.maintenance-interval", "30s", "Must be positive, but is otherwise unused: the flush that empties an aggregation group also removes it."),

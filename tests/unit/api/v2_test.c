@@ -198,7 +198,7 @@ static void alert(void)
     }
 }
 
-/* silence MATCHERS.. [--starts=] [--ends=] [--ack] [--count=N]: each word is a set. Their ids are <s1>, <s2>, .. */
+/* silence MATCHERS.. [--starts=] [--ends=] [--count=N]: each word is a set. Their ids are <s1>, <s2>, .. */
 static void silence(void)
 {
     struct matchers sets[2];
@@ -208,9 +208,7 @@ static void silence(void)
                                  .starts_at = time_option("starts", 0),
                                  .ends_at = time_option("ends", 3600000),
                                  .created_by = STR("ann"),
-                                 .comment = STR("why"),
-                                 .annotations =
-                                     scenario_labels(scenario_has("ack") ? STR("until=resolved") : STR_EMPTY) };
+                                 .comment = STR("why") };
     for (; scenario_word(spec.sets_count + 1).n; spec.sets_count++)
         assert_true(matchers_parse(scenario_arena(), MATCHER_UTF8, scenario_word(spec.sets_count + 1),
                                    &sets[spec.sets_count], NULL, &err));
@@ -368,6 +366,7 @@ static void begin(void)
     w.api = (struct api){ .backend = { .ask = ask, .config = running_config, .started = { ALERT_WORLD_EPOCH - 60, 0 } },
                           .version = STR("0.34.0"),
                           .revision = STR("abc"),
+                          .ack_max_age_ms = 600000,
                           .flags = flags,
                           .flags_count = ARRAY_LEN(flags) };
     w.v1.storage = spy_store_begin();
@@ -407,7 +406,8 @@ int main(void)
         "tests/unit/api/v2_silences.scn",  "tests/unit/api/v2_summary.scn",
         "tests/unit/api/v2_counts.scn",    "tests/unit/api/v2_events.scn",
         "tests/unit/api/v2_cluster.scn",   "tests/unit/api/v2_why.scn",
-        "tests/unit/api/v2_why_rules.scn", NULL,
+        "tests/unit/api/v2_why_rules.scn", "tests/unit/api/v2_acks.scn",
+        NULL,
     };
     return scenario_main(&(struct scenario_world){ begin, end, verbs }, paths);
 }

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "notify/notifier_int.h"
 #include "notify/receivers_config.h"
+#include "silence/ack.h"
 
 #include <stdio.h>
 
@@ -491,6 +492,90 @@ static void silenced_alerts_are_left_out_and_a_group_of_them_ends_well(void **st
     assert_int_equal(w.attempts_count, 1);
     assert_int_equal(outcome(&w), 1);
     assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), 2);
+    end(&w);
+}
+
+enum { HOUR_MS = 3600 * 1000 };
+
+/* Acknowledges one alert for ten hours. The repeat interval is one hour. */
+static void acknowledge(struct world *w, const struct alert_slot *s)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct silence_spec spec = ack_encode(&arena, &(struct ack_spec){ &s->fp, 1, wall(w), wire_time_add_ms(wall(w), 10 * HOUR_MS),
+                                                                      STR("ann"), STR_EMPTY });
+    struct silence_changes changes;
+    char id[SILENCE_ID_TEXT];
+    struct err err;
+    assert_true(silence_store_set(w->silences, wall(w), &spec, &w->rng, id, &changes, &err));
+    silence_store_apply(w->silences, &changes);
+    silence_changes_deinit(&changes);
+    arena_deinit(&arena);
+}
+
+/* Advances the clock, collects expired log entries, and flushes. Returns the reason of the notification that was delivered. */
+static enum notify_reason flush_after(struct world *w, int64_t ms, struct alert_slot **v, size_t n)
+{
+    advance(w, ms);
+    nflog_gc(w->log, wall(w), &(size_t){ 0 }, SIZE_MAX);
+    flush_with(w, v, n, NULL, NULL);
+
+    enum notify_reason reason = w->attempts_count ? w->attempts[0].n->reason : NOTIFY_REASON_NONE;
+    if (w->attempts_count)
+        answer(w, 0, SEND_DONE, "");
+    assert_int_equal(outcome(w), 1);
+    drop_attempts(w);
+    return reason;
+}
+
+static void ack_stops_repeats_until_it_expires(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 100 * HOUR_MS);
+    acknowledge(&w, s);
+    assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
+
+    for (int hour = 1; hour < 10; hour++)
+        assert_int_equal(flush_after(&w, HOUR_MS + 1, &s, 1), NOTIFY_REASON_NONE);
+    assert_int_equal(counter_get(&notifier_stats(w.nt)->repeats_acknowledged), 9);
+    assert_int_equal(w.records, 2); /* The notification, and one extension of its entry. */
+
+    assert_int_equal(flush_after(&w, HOUR_MS, &s, 1), NOTIFY_REASON_REPEAT);
+    end(&w);
+}
+
+static void ack_keeps_the_resolved_notification(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *s = put(&w, "A", 5 * HOUR_MS);
+    assert_int_equal(flush_after(&w, 0, &s, 1), NOTIFY_REASON_FIRST);
+    acknowledge(&w, s);
+    assert_int_equal(flush_after(&w, HOUR_MS + 1, &s, 1), NOTIFY_REASON_NONE);
+
+    /* By now the original log entry would have expired. */
+    assert_int_equal(flush_after(&w, 4 * HOUR_MS, &s, 1), NOTIFY_REASON_ALL_RESOLVED);
+    end(&w);
+}
+
+static void ack_does_not_hold_back_other_alerts_of_the_group(void **state)
+{
+    (void)state;
+    struct world w;
+    begin(&w, 1);
+    struct alert_slot *v[] = { put(&w, "A", 100 * HOUR_MS), put(&w, "B", 100 * HOUR_MS) };
+    assert_int_equal(flush_after(&w, 0, v, 1), NOTIFY_REASON_FIRST);
+    acknowledge(&w, v[0]);
+    assert_int_equal(flush_after(&w, 1000, v, 2), NOTIFY_REASON_NEW_ALERTS);
+    assert_int_equal(flush_after(&w, HOUR_MS + 1, v, 2), NOTIFY_REASON_REPEAT);
+
+    /* A silenced alert is not part of the notification, so it needs no acknowledgement. */
+    advance(&w, HOUR_MS);
+    silence_all(&w, "B");
+    assert_int_equal(flush_after(&w, 1, v, 2), NOTIFY_REASON_NONE);
     end(&w);
 }
 
@@ -1306,8 +1391,6 @@ static void alert_of_a_rule_that_was_not_repeated_since_its_end_was_told_is_no_n
 }
 
 /* ---- Turns, to the millisecond. Of the peer timeout of 15 s, asking begins 7.5 s early, an answer has 1.5 s, a loan 3.75 s ---- */
-
-enum { HOUR_MS = 3600 * 1000 };
 
 /* A flush of one alert begins at 0, on the member `self` of a, b and c. */
 static struct notify_flush *begin_as(struct world *w, size_t self)
@@ -3057,6 +3140,9 @@ int main(void)
         cmocka_unit_test(without_send_resolved_the_log_is_written_and_nothing_sent),
         cmocka_unit_test(receiver_data_is_carried_from_entry_to_entry_and_begins_anew),
         cmocka_unit_test(silenced_alerts_are_left_out_and_a_group_of_them_ends_well),
+        cmocka_unit_test(ack_stops_repeats_until_it_expires),
+        cmocka_unit_test(ack_keeps_the_resolved_notification),
+        cmocka_unit_test(ack_does_not_hold_back_other_alerts_of_the_group),
         cmocka_unit_test(time_windows_mute_and_say_which),
         cmocka_unit_test(unsettled_cluster_waits_until_it_is_settled_or_too_late),
         cmocka_unit_test(position_delays_and_an_entry_from_a_peer_suppresses),

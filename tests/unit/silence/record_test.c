@@ -114,7 +114,7 @@ static void every_field_is_read(void **state)
     assert_true(
         silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") }, { STR("d"), STR("1") } }, 2 }));
     assert_false(silence_matches(s, (struct labels){ (struct label[]){ { STR("c"), STR("zz") } }, 1 }));
-    assert_true(silence_has_matchers(s, &s->sets[1]) && !silence_is_ack(s));
+    assert_true(silence_has_matchers(s, &s->sets[1]));
     assert_false(silence_has_matchers(
         s, &(struct matchers){ (struct matcher[]){ s->sets[0].v[0], { MATCH_EQ, STR("e"), STR("x"), NULL } }, 2 }));
     buf_deinit(&text);

@@ -715,29 +715,6 @@ static void next_edge_is_when_a_state_changes_by_itself(void **state)
     end(&w);
 }
 
-static void an_automatic_update_is_older_than_any_other(void **state)
-{
-    (void)state;
-    struct silence_store *st = silence_store_new(&(struct silence_options){ .retention_ms = 3600000 });
-    struct matcher m = { .op = MATCH_EQ, .name = STR("a"), .value = STR("b") };
-    const struct matchers one = { &m, 1 };
-    const struct wire_time made = { 1767225600, 0 };
-    struct silence_spec ack = { .sets = &one, .sets_count = 1, .starts_at = made, .created_by = STR("me"), .comment = STR("c") };
-    char id[SILENCE_ID_TEXT];
-    struct rng rng;
-    struct err err;
-    rng_seed(&rng, 1);
-    for (int64_t i = 0; i < 3; i++, ack.id = str_of(id, sizeof id), ack.automatic = true) {
-        struct silence_changes changes;
-        ack.ends_at = wire_time_add_ms(made, (i + 3) * 300000);
-        assert_true(silence_store_set(st, wire_time_add_ms(made, i * 300000), &ack, &rng, id, &changes, &err));
-        assert_int_equal(wire_time_sub_ns(changes.v[0].silence->updated_at, made), i);
-        silence_store_apply(st, &changes);
-        silence_changes_deinit(&changes);
-    }
-    silence_store_free(st);
-}
-
 /* A silence of `count` equal matchers, in the old field or as a set. */
 static void write_many(struct buf *b, const char *id, bool as_set, size_t count, const char *value, uint64_t type)
 {
@@ -1199,7 +1176,6 @@ int main(void)
         cmocka_unit_test(list_is_sorted_by_state_and_time),
         cmocka_unit_test(filters_compare_text),
         cmocka_unit_test(next_edge_is_when_a_state_changes_by_itself),
-        cmocka_unit_test(an_automatic_update_is_older_than_any_other),
         cmocka_unit_test(a_silence_that_could_not_be_ended_is_not_taken),
         cmocka_unit_test(costly_expressions_are_bounded_in_a_silence_and_in_a_slice),
         cmocka_unit_test(what_a_client_may_ask_for_is_bounded),

@@ -1,0 +1,75 @@
+/* Acknowledgements record that a person is handling a fixed set of firing alerts.
+ *
+ * An acknowledgement lists the fingerprints of its alerts, the time at which it was created and
+ * the time at which it expires. It covers an alert if it lists the fingerprint, the alert started
+ * no later than the creation time, and it has neither expired nor been removed. Coverage is thus a
+ * pure function of the record, the alert and the time. No replica renews or ends a record when
+ * alerts change: an alert that resolves and fires again has a later start time, so the record no
+ * longer covers it.
+ *
+ * The comparison uses the creation time, and not the start time that the alert had then, because
+ * the servers of a Prometheus HA pair report different start times for the same firing.
+ *
+ * Coverage only suppresses repeated notifications (see notify/stages.c). An acknowledged alert is
+ * not muted, so first notifications, resolved notifications and inhibition are unaffected.
+ *
+ * The record is a silence whose matchers contradict each other and whose annotations hold the
+ * data. The silence store therefore persists and replicates it, expiring the silence removes it,
+ * and an Alertmanager peer passes it on without muting anything. A record with malformed
+ * annotations covers nothing. The format is described in docs/formats/snapshots.md.
+ *
+ * All times are wall-clock times. Unless noted, functions may be called on any thread. */
+#ifndef TOCSIN_SILENCE_ACK_H
+#define TOCSIN_SILENCE_ACK_H
+
+#include "base/arena.h"
+#include "silence/silence.h"
+
+/* The maximum number of alerts in one acknowledgement. Each takes 17 bytes of the record. */
+#define ACK_ALERTS_MAX 5000
+
+/* A decoded acknowledgement. It borrows from the silence. */
+struct ack {
+    const struct silence *silence; /* provides the ID, the author and the comment */
+    struct wire_time created_at;
+    struct wire_time expires_at; /* editing the silence can only bring this forward */
+    struct str alerts;           /* read with ack_fingerprint() */
+    size_t alerts_count;
+};
+
+struct ack_spec {
+    const fingerprint *alerts;
+    size_t alerts_count; /* 1 to ACK_ALERTS_MAX */
+    struct wire_time created_at, expires_at;
+    struct str created_by, comment;
+};
+
+/* Returns the silence that stores an acknowledgement, for silence_store_set(). The result is
+ * allocated in arena and borrows the author and the comment from spec. */
+struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec);
+
+/* Decodes the acknowledgement that a silence stores, whatever the state of the silence. Returns
+ * false if it is an ordinary silence or if its annotations are malformed. */
+MUST_CHECK bool ack_decode(const struct silence *silence, struct ack *ack);
+
+/* Returns the fingerprint at position i, which must be less than ack->alerts_count. */
+fingerprint ack_fingerprint(const struct ack *ack, size_t i);
+
+/* An immutable index from fingerprints to the acknowledgements that list them. */
+struct ack_index;
+
+/* Indexes the acknowledgements among silences that are active at now. The index retains the
+ * silences that it needs. The caller frees it with ack_index_free(), which accepts NULL. */
+struct ack_index *ack_index_new(const struct silence_view *silences, struct wire_time now);
+void ack_index_free(struct ack_index *index);
+
+/* Returns the acknowledgement that covers a firing alert at now, or NULL. If several do, it
+ * returns the one that expires last. The result is valid until the index is freed. */
+const struct ack *ack_index_find(const struct ack_index *index, const struct alert *alert,
+                                 struct wire_time now);
+
+/* Returns the index for the silencer's store, and rebuilds it if the store has changed. The
+ * result is valid until the next call. Must be called on the alert thread. */
+const struct ack_index *silencer_acks(struct silencer *silencer, struct wire_time now);
+
+#endif
