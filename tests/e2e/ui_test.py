@@ -57,7 +57,7 @@ def in_browser(test):
 
 
 @in_browser
-def test_the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap(w, b):
+def test_notification_link_opens_the_group_for_acknowledgement(w, b):
     told = wait_for("the notification", lambda: [x for x in w.sink.bodies() if x["receiver"] == "oncall"])[0]
     assert told["externalURL"] == f"http://127.0.0.1:{w.port}" or told["externalURL"] == f"http://127.0.0.1:{w.b.port}", told
     b.open(w.port, "#/alerts?receiver=" + quote(told["receiver"]))  # the default template's link
@@ -65,15 +65,16 @@ def test_the_pager_s_link_leads_to_the_group_which_is_acknowledged_in_one_tap(w,
     b.find(".chart canvas")
     b.shot("1 from the pager")
     b.press(".row.open > .actions button", "Ack")
-    b.find("dialog input").send_keys("ann" + Keys.ENTER)
-    b.see("ann has it")
+    b.see("Acknowledge 5 alerts")
+    b.find("dialog [name=author]").send_keys("ann" + Keys.ENTER)
+    b.see("acknowledged by ann")
     b.shot("2 acknowledged")
-    wait_for("the other replica to know", lambda: list(w.groups(w.b, "DiskFull")["acks"].values()) == ["ann"], 20)
+    wait_for("the other replica to know", lambda: [a["createdBy"] for a in w.groups(w.b, "DiskFull")["acks"].values()] == ["ann"], 20)
     b.phone(True)
     b.open(w.port, "#/alerts?receiver=oncall")
-    b.see("ann has it")
+    b.see("acknowledged by ann")
     b.shot("3 acknowledged on a phone")
-    b.press(".row.open > .actions button", "Give back")
+    b.press(".row.open > .actions button", "Unacknowledge")
     b.find(".row.open > .actions button", "Ack")
 
 
@@ -143,7 +144,7 @@ def test_links_of_ten_years_open_the_right_page(w, b):
             ("#/alerts?receiver=x/#/silences/new?filter=a%3D%22b%22", ["a = b"]),
             ("graph?g0.expr=up&g0.tab=1", ["up", "series"]), ("graph?g0.expr=up&g0.range_input=1h&g0.tab=0", ["step 14s", "stacked"]),
             ("classic/targets", ["refused: 3 of pool gone"]), ("alerts", ["TargetDown"]), ("rules?state=firing", ["TargetDown"]),
-            ("?q=alertname=DiskFull&q=@receiver=oncall", ["DiskFull"]), ("#/alerts?undelivered=true", ["1 not delivered", "Slow"]), ("#/status", ["replicas agree", "401"]), ("config", ["scrape_configs"]),
+            ("?q=alertname=DiskFull&q=@receiver=oncall", ["DiskFull"]), ("#/alerts?undelivered=true", ["1 not delivered", "Slow"]), ("#/status", ["replicas in sync", "401"]), ("config", ["scrape_configs"]),
             ("ui/silences/new?filter=a%3Dui", ["a = ui"]), ("#/constructor", ["DiskFull"]), ("#/silences/%", ["uuid"]),
             ("#/silences/new?filter=" + quote(r'{a=~"\d+\.x", b="c&amp;d"}'), [r"a =~ \d+\.x", "b = c&amp;d"]),
             ("#/history?filter=" + quote('{alertname="DiskFull", instance="db1"}'), ["fires", "told oncall"]),
@@ -164,22 +165,122 @@ def test_an_ack_leaves_other_teams_alone_and_the_link_outlives_the_alert(w, b):
     b.load(w.port, link)
     b.driver.execute_script("localStorage.defaultCreator = 'ann'")
     b.press(".row.open > .actions button", "Ack")
-    b.see("ann has it")
+    b.press("dialog button:enabled", "Acknowledge")
+    b.see("acknowledged by ann")
     assert w.groups(w.a, "Shared")["totals"]["active"] == 1
-    b.open(w.port, f"#/silences/{silences_of(w, 'Shared')[0]['id']}/edit")
-    b.press("button.primary", "Save")
-    b.see("What it mutes")
-    assert [s["annotations"] for s in silences_of(w, "Shared")] == [{"until": "resolved"}]
+    b.press(".members a", "acknowledged by ann")
+    b.see("Acknowledgement", "created for 1 alert")
     post_alerts(w.port, alert("Shared", {"team": "db"}, ends=time.time()))
     b.load(w.port, link)
-    b.see("The last notifications", "db+(eu)/webhook[0]")
+    b.see("Recent notifications", "db+(eu)/webhook[0]")
     b.shot("late to the link")
     post_alerts(w.port, alert("Mixed"), alert("Mixed", {"cluster": "eu2"}))
     b.load(w.port, "#/alert/" + [g for g in w.groups(w.a, "Mixed")["groups"] if len(g["labels"]) == 1][0]["examples"][0]["fingerprint"])
-    b.driver.execute_script("window.confirm = (question) => document.body.append(question)")
     b.press("button", "Ack")
-    b.see("also mutes 1 alert")
-    assert not silences_of(w, "Mixed")
+    b.press("dialog button:enabled", "Acknowledge")
+    b.see("acknowledged by ann")
+    assert w.groups(w.a, "Mixed")["totals"]["active"] == 1
+
+
+BY_NAMESPACE = """
+global: {resolve_timeout: 1h}
+route: {receiver: pager, group_by: [namespace], group_wait: 0s}
+receivers: [{name: pager, webhook_configs: [{url: "%s"}]}]
+"""
+
+
+def kubernetes_alert(name, severity, labels):
+    """An alert in the namespace "shop" with the labels and annotations that kube-prometheus's rules have."""
+    shared = {"namespace": "shop", "severity": severity, "instance": "10.0.0.7:8443", "uid": f"uid-{name}-{len(str(labels))}"}
+    return alert(name, {**shared, **labels}, {"summary": f"Summary of {name}.", "description": f"{name} affects {' '.join(labels.values())}.",
+                                              "runbook_url": f"https://runbooks.example/{name}", "dashboard": "https://grafana.example/shop"})
+
+
+def server_with_mixed_group():
+    server = Server(BY_NAMESPACE % Sink().url)
+    post_alerts(server.port, kubernetes_alert("VolumeFillingUp", "warning", {"persistentvolumeclaim": "data-0"}),
+                *[kubernetes_alert("PodCrashLooping", "warning", {"pod": pod}) for pod in ("cart-1", "cart-2")],
+                kubernetes_alert("ErrorBudgetBurn", "critical", {"long": "1h"}))
+    post_alerts(server.port, alert("Other", {"namespace": "mail"}))
+    return server
+
+
+def texts_of(b, css):
+    return [" ".join(text.split()) for text in b.driver.execute_script("return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)", css)]
+
+
+@in_browser
+def test_mixed_group_shows_names_and_only_shared_annotations(w, b):
+    server = server_with_mixed_group()
+    for phone in False, True:
+        b.phone(phone)
+        b.load(server.port, "#/alerts")
+        b.see("VolumeFillingUp", "persistentvolumeclaim: data-0", "pod: cart-1, cart-2", "Group by")
+        assert texts_of(b, ".names .cell") == ["ErrorBudgetBurn", "PodCrashLooping", "VolumeFillingUp"]
+        assert texts_of(b, ".names .count") == ["1", "2", "1"]
+        assert texts_of(b, ".summary a") == ["dashboard↗"]
+        assert "Summary of" not in b.text()
+        b.shot(f"mixed group phone {phone}")
+
+        b.press("button.name", "shop")
+        b.see("Summary of ErrorBudgetBurn.", "PodCrashLooping affects cart-2.")
+        assert "critical" in texts_of(b, ".members tbody tr")[0]
+        assert "uid" not in b.text()
+        assert b.driver.execute_script("return document.documentElement.scrollWidth <= document.documentElement.clientWidth")
+        assert not b.violations()
+        b.shot(f"mixed group expanded phone {phone}")
+
+
+@in_browser
+def test_ack_dialog_covers_only_the_listed_alerts(w, b):
+    server = server_with_mixed_group()
+    b.load(server.port, "#/alerts?filter=namespace%3Dshop")
+    b.press(".members button", "Ack")
+    b.see("Acknowledge 1 alert", "ErrorBudgetBurn × 1")
+    assert not b.violations()
+    b.find("dialog [name=author]").send_keys("ann")
+    b.find("dialog [name=comment]").send_keys("rolling back" + Keys.ENTER)
+    b.see("1 acknowledged by ann", "acknowledged by ann: rolling back", "3 firing")
+
+    b.press(".row > .actions button", "Ack")
+    b.see("Acknowledge 3 alerts")
+    post_alerts(server.port, kubernetes_alert("Late", "critical", {}))
+    b.press("dialog button:enabled", "Acknowledge")
+    b.see("4 acknowledged by ann", "1 firing")
+
+    b.open(server.port, "#/silences")
+    b.see("No active silences")
+
+
+@in_browser
+def test_history_marks_notifications_of_mixed_groups(w, b):
+    server = Server(BY_NAMESPACE % Sink().url)
+    post_alerts(server.port, *[kubernetes_alert(f"Name{n}", "warning", {}) for n in range(14)])
+    sent = lambda: get_json(server.port, "/api/v2/tocsin/events?kind=notification")["events"]
+    assert "14 alerts" in wait_for("the notification", sent, 30)[0]["text"]
+
+    b.load(server.port, "#/history")
+    b.see("Showing 12 of 14 alert names")
+    b.press("button", "Show all")
+    wait_for("a mark in each lane", lambda: len(b.driver.find_elements(By.CSS_SELECTOR, ".lanes tr:has(rect.sent)")) == 14)
+
+
+@in_browser
+def test_graph_is_local_only_if_this_server_has_the_data(w, b):
+    def open_alert(name, expression):
+        url = "http://other.example:9090/graph?g0.expr=" + quote(expression)
+        post_alerts(w.port, {**alert(name, {"cluster": "other"}), "generatorURL": url})
+        b.load(w.port, "#/alerts?filter=" + quote(f'{{alertname="{name}", cluster="other"}}'))
+
+    open_alert("Foreign", "up")
+    b.find(".members a[href^='http://other.example:9090/graph?']", "Graph")
+    assert not b.driver.find_elements(By.CSS_SELECTOR, ".chart")
+
+    # The URL may name another replica that evaluates the same rule as this server.
+    open_alert("TargetDown", "up == 0")
+    b.find(".members a[href^='query?']", "Graph")
+    b.find(".chart canvas")
+    post_alerts(w.port, *[alert(name, {"cluster": "other"}, ends=time.time()) for name in ("Foreign", "TargetDown")])
 
 
 @in_browser
@@ -194,7 +295,7 @@ def test_a_link_shows_what_it_was_about_whatever_else_fires_or_was_open(w, b):
     wait_for("the last one", lambda: told()[0]["labels"] == {"alertname": "Brief"}, 20)
     post_alerts(s.port, alert("Brief", ends=time.time()))
     b.load(s.port, "#/alerts?receiver=pager")
-    b.see("Old", "The last notification was about something else", "alertname=Brief")
+    b.see("Old", "The last notification was for a group that is not shown", "alertname=Brief")
     b.press("button.name", "Old")
     b.open(s.port, "#/alerts?receiver=chat+%28eu%29")
     b.see("db1 is full", "db2 is full", "See to it")
@@ -269,19 +370,19 @@ def test_a_tap_does_no_more_than_the_page_shows(w, b):
     assert not silences_of(w, "Stale")
     odd = {"i": "\x1b[2J\r\tz"}
     post_alerts(w.port, alert("Family", odd), alert("Family", {**odd, "x": "sibling"}))
-    post_silence(w.port, {**silence({"alertname": "Family"}, author="bob"), "annotations": {"until": "resolved"}})
+    assert run([TOCSINCTL, f"--alertmanager.url=http://127.0.0.1:{w.port}", "alert", "ack", "Family", "--author=bob"])[0] == 0
     b.load(w.port, "#/alert/" + [a for a in get_json(w.port, "/api/v2/alerts?filter=alertname%3DFamily") if "x" not in a["labels"]][0]["fingerprint"])
-    b.see("Nobody is told")
+    b.see("The alert is acknowledged by bob")
     assert "sibling" not in b.text()
     b.driver.execute_script("window.confirm = (question) => document.body.append(question)")
-    b.press("button", "Give back")
-    b.see("also gives back 1 alert")
-    assert silences_of(w, "Family")
+    b.press("button", "Unacknowledge")
+    b.see("also unacknowledges 1 alert")
+    assert w.groups(w.a, "Family")["totals"]["acknowledged"] == 2
     b.load(w.port, "#/alerts?filter=alertname%3DFamily")
     b.press(".row > .actions button", "Silence")
-    b.see("Mutes nothing now")
+    b.see("Mutes now: 2 alerts")
     b.open(w.port, "#/alerts?receiver=oncall")
-    wait_for("the sheet to close", lambda: "Mutes nothing now" not in b.text(), 20)
+    wait_for("the sheet to close", lambda: "Mutes now" not in b.text(), 20)
     post_alerts(w.port, alert("Family", odd, ends=time.time()), alert("Family", {**odd, "x": "sibling"}, ends=time.time()))
 
 
@@ -463,7 +564,7 @@ def test_every_page_is_accessible_fits_a_phone_and_asks_nobody_else(w, b):
 @in_browser
 def test_a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
     b.open(w.port, "#/alerts")
-    b.see("2 replicas agree", "DiskFull")
+    b.see("2 replicas in sync", "DiskFull")
     w.b.kill()
     b.see("node-b does not answer", deadline=40)
     b.open(w.port, "#/status")
@@ -478,7 +579,7 @@ def test_a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
     w.b.begin()
     w.a.begin()
     w.a.wait_ready()
-    b.see("DiskFull", "2 replicas agree", deadline=60)
+    b.see("DiskFull", "2 replicas in sync", deadline=60)
 
 
 SCROLL = """const [frames, done] = arguments; let n = 0;

@@ -1,4 +1,4 @@
-/* The frame: who runs, where one is, how to go elsewhere. Pages that need a chart or an editor are loaded when they are opened. */
+/* The frame: who runs, where one is, how to go elsewhere. Large pages are loaded when they are opened. */
 import { type ComponentType, render } from "preact";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { get, get1, isStarting, useLive } from "./api";
@@ -6,12 +6,10 @@ import { Empty, Loaded } from "./parts";
 import { AlertPage } from "./pages/alert";
 import { AlertsPage } from "./pages/alerts";
 import { RoutesPage } from "./pages/routes";
-import { RulesPage } from "./pages/rules";
 import { NewSilencePage, SilencePage, SilencesPage } from "./pages/silence";
 import { ConfigPage, FlagsPage } from "./pages/config";
 import { StatusPage, StatusTabs, TsdbPage, replicaName } from "./pages/status";
 import { AlertmanagersPage, DiscoveryPage, TargetsPage } from "./pages/targets";
-import { HistoryPage } from "./pages/history";
 import { WhyPage } from "./pages/why";
 import { type Place, go, usePlace } from "./router";
 import type { Cluster, Session } from "./types";
@@ -28,9 +26,9 @@ const PAGES: Record<string, Page> = {
   "silence-edit": { title: "Edit silence", under: "Silences", half: "alerts", show: (p) => <SilencePage {...p} edit /> },
   "silence-new": { title: "New silence", under: "Silences", half: "alerts", show: (p) => <NewSilencePage {...p} /> },
   why: { title: "Why", under: "Alerts", half: "alerts", show: (p) => <WhyPage {...p} /> },
-  history: { title: "History", half: "alerts", show: (p) => <HistoryPage {...p} /> },
+  history: { title: "History", half: "alerts", show: (p) => <Later load={() => import("./pages/history")} {...p} /> },
   query: { title: "Query", half: "metrics", show: (p) => <Later load={() => import("./pages/query")} {...p} /> },
-  rules: { title: "Rules", half: "metrics", show: (p) => <RulesPage {...p} /> },
+  rules: { title: "Rules", half: "metrics", show: (p) => <Later load={() => import("./pages/rules")} {...p} /> },
   targets: { title: "Targets", half: "metrics", show: (p) => <TargetsPage {...p} /> },
   discovery: { title: "Service discovery", under: "Targets", half: "metrics", show: (p) => <DiscoveryPage {...p} /> },
   alertmanagers: { title: "Alertmanagers", under: "Status", half: "metrics", show: () => <AlertmanagersPage /> },
@@ -119,12 +117,12 @@ function Replicas() {
   /* A new silence takes a moment to reach all: they differ when they do so twice in a row. */
   const looks = useRef<(Cluster | undefined)[]>([]);
   if (looks.current[0] !== data) looks.current = [data, looks.current[0]];
-  if (error) return <span class="pill trouble"><span aria-hidden="true">✖</span> no answer</span>;
+  if (error) return <span class="pill trouble"><span aria-hidden="true">✖</span> Server unreachable</span>;
   if (!data || (data.agree && data.replicas.length < 2)) return null;
   const odd = data.replicas.filter((r) => r.troubles.length);
-  if (odd.length && looks.current[1]?.agree && odd.every((r) => r.troubles.join() === "has other silences")) return <a class="pill" href="#/status">replicas catch up</a>;
+  if (odd.length && looks.current[1]?.agree && odd.every((r) => r.troubles.join() === "has other silences")) return <a class="pill" href="#/status">Replicas are syncing</a>;
   return odd.length ? <a class="pill trouble" href="#/status"><span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].troubles[0]}{odd.length > 1 && `, ${odd.length - 1} more`}</a>
-    : <a class="pill" href="#/status"><span aria-hidden="true">●</span> {data.replicas.length} replicas agree</a>;
+    : <a class="pill" href="#/status"><span aria-hidden="true">●</span> {data.replicas.length} replicas in sync</a>;
 }
 
 /* A page that fails says so: one that stays empty would read as "nothing fires". */

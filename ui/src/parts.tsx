@@ -59,7 +59,7 @@ export function LabelList({ labels, pick, skip }: { labels: Labels; pick?: (name
     <span class="labels">
       {shown.map(([n, v]) =>
         pick ? (
-          <button class="label" title="Add to the filter; with Alt: leave out" onClick={(e) => pick(n, v, e.altKey)}>
+          <button class="label" title="Click to filter by this label; Alt-click to exclude it" onClick={(e) => pick(n, v, e.altKey)}>
             {n}=<b>{v}</b>
           </button>
         ) : (

@@ -32,12 +32,15 @@ export interface Group {
   count: number;
   states: States;
   severities: string[];
+  alertNames?: AlertName[]; // absent if all alerts have the same name
+  ackCounts?: Record<string, number>; // by acknowledgement ID: how many alerts of the group it covers
   since: string;
   examples: Alert[];
 }
-export type Acks = Record<string, string>; // silences that are acknowledgements, and who made them
+export interface AlertName { name: string; count: number; active: number; severities: string[]; exampleLabels: Labels[] }
+export type Acks = Record<string, { createdBy: string; comment: string; expiresAt: string; alerts: number }>; // by ID
 export interface Groups { groups: Group[]; totals: States; receivers: string[]; acks: Acks }
-export interface GroupAlerts { alerts: Alert[]; total: number; acks: Acks }
+export interface GroupAlerts { alerts: Alert[]; total: number; acknowledgedBy: Record<string, string | undefined>; acks: Acks }
 
 export interface Match { count: number; already: number; states: States; groups: { name: string; count: number }[] }
 export type Mutes = Record<string, number | undefined>; // by the id of a silence, or the fingerprint of an alert that inhibits
@@ -70,7 +73,7 @@ export interface Replica {
 }
 export interface Cluster { status: string; agree: boolean; replicas: Replica[] }
 
-export interface Event { at: string; kind: string; text: string; ok: boolean; labels: Labels; groupId?: string; error?: string; receiver?: string; node?: string }
+export interface Event { at: string; kind: string; text: string; ok: boolean; labels: Labels; groupId?: string; error?: string; receiver?: string; node?: string; alertNames?: string[] }
 
 export interface AlertmanagerStatus {
   config: { original: string };

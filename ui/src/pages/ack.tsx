@@ -1,70 +1,127 @@
-/* Acknowledge: "I have it". A silence that ends with what it mutes; whoever dies with it leaves 15 minutes of quiet. */
+/* The controls that create and remove acknowledgements.
+ *
+ * The dialog loads the alerts when it opens, lists them, and sends exactly their fingerprints. An
+ * alert that starts firing while the dialog is open is therefore not acknowledged. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get, send, useChange } from "../api";
+import { send, useChange, useLive } from "../api";
 import { remember, remembered } from "../author";
-import { filterParams } from "../matchers";
-import { Trouble, alertsCount } from "../parts";
-import { full, now } from "../time";
-import type { Acks, Alert, Match, Matcher, Mutes, Session } from "../types";
+import { Loaded, Text, Time, Trouble, alertsCount } from "../parts";
+import type { Acks, Alert, Session, Silence } from "../types";
 
-const MINUTES = 15;
+/* The server accepts at most this many alerts in one acknowledgement. */
+export const ACK_ALERTS_MAX = 5000;
 
-/* Matchers cannot always spell a row. `firing`: how many alerts the row has; nobody else's are made quiet unasked. */
-async function acknowledge(matchers: Matcher[], firing: number, createdBy: string): Promise<void> {
-  if (!matchers.length) throw new Error("these alerts have no label in common: filter or group them first");
-  const others = (await get<Match>("api/v2/tocsin/match?" + filterParams(matchers))).states.active - firing;
-  if (others > 0 && !confirm(`This also mutes ${alertsCount(others)} outside this row.`)) return;
-  await send("POST", "api/v2/silences", {
-    matchers, createdBy, comment: "acknowledged", annotations: { until: "resolved" }, startsAt: full(now() - 60_000), endsAt: full(now() + MINUTES * 60_000),
-  });
-}
+/* `total` exceeds the length of `alerts` if a group does not fit into one acknowledgement. */
+type LoadAlerts = (signal: AbortSignal) => Promise<{ alerts: Alert[]; total: number }>;
 
-/* An acknowledgement ends as a whole. `shown`: how many alerts the row has. */
-async function giveBack(held: string[], shown: number): Promise<void> {
-  const mutes = await get<Mutes>("api/v2/tocsin/mutes");
-  const others = held.reduce((n, id) => n + (mutes[id] ?? 0), 0) - shown;
-  if (others > 0 && !confirm(`This also gives back ${held.length > 1 ? "up to " : ""}${alertsCount(others)} outside this row.`)) return;
-  await Promise.all(held.map((id) => send("DELETE", `api/v2/silence/${id}`)));
-}
+/* The server stores an acknowledgement as a silence with this annotation. */
+export const isAck = (s: Silence) => !!s.annotations?.ack_alerts;
 
-/* The acknowledgements that hold all of these alerts; none if one is not held. */
-export function acksOf(alerts: Alert[], acks: Acks): string[] {
-  const ids = alerts.map((a) => a.status.silencedBy.filter((id) => id in acks));
-  return ids.length && ids.every((x) => x.length) ? [...new Set(ids.flat())] : [];
-}
+const removeAck = (id: string) => send("DELETE", `api/v2/silence/${id}`);
 
-export function AckButton({ matchers, firing, shown, held, session, done }: {
-  matchers: Matcher[]; firing: number; shown: number; held: string[]; session: Session; done: () => void;
-}) {
-  const [act, error] = useChange(done);
-  const [asking, ask] = useState(false);
-  const tap = () => {
-    const author = session.user ?? remembered();
-    if (author) act(() => acknowledge(matchers, firing, author));
-    else ask(true);
-  };
+export function AckButton({ load, session, done }: { load: LoadAlerts; session: Session; done: () => void }) {
+  const [open, setOpen] = useState(false);
   return (
     <>
-      {held.length ? <button onClick={() => act(() => giveBack(held, shown))}>Give back</button>
-        : <button class="primary" data-key="a" title="Quiet until it is resolved" onClick={tap}>Ack</button>}
-      <Trouble text={error} />
-      {asking && <WhoAreYou close={() => ask(false)} named={(author) => { ask(false); remember(author); act(() => acknowledge(matchers, firing, author)); }} />}
+      <button class="primary" data-key="a" title="Stop repeated notifications until the alert resolves" onClick={() => setOpen(true)}>Ack</button>
+      {open && <AckDialog load={load} session={session} close={() => setOpen(false)} done={done} />}
     </>
   );
 }
 
-function WhoAreYou({ close, named }: { close: () => void; named: (author: string) => void }) {
+/* Removes the acknowledgements named in `counts`, which holds how many of the displayed alerts each
+ * one covers. An acknowledgement is removed as a whole, so the user confirms if it covers others. */
+export function UnackButton({ counts, acks, done }: { counts: Record<string, number>; acks: Acks; done: () => void }) {
+  const [act, error] = useChange(done);
+  const remove = async () => {
+    const others = Object.entries(counts).reduce((sum, [id, count]) => sum + acks[id].alerts - count, 0);
+    if (others > 0 && !confirm(`This also unacknowledges ${alertsCount(others)} acknowledged at the same time.`)) return;
+    await Promise.all(Object.keys(counts).map(removeAck));
+  };
+  return <><button onClick={() => act(remove)}>Unacknowledge</button><Trouble text={error} /></>;
+}
+
+/* Shows Ack or Unacknowledge for one alert. `ackId` names the acknowledgement that covers it, if any. */
+export function AlertAckButton({ alert, ackId, acks, session, done }: {
+  alert: Alert; ackId: string | undefined; acks: Acks; session: Session; done: () => void;
+}) {
+  return ackId ? <UnackButton counts={{ [ackId]: 1 }} acks={acks} done={done} />
+    : <AckButton load={async () => ({ alerts: [alert], total: 1 })} session={session} done={done} />;
+}
+
+function countByName(alerts: Alert[]): [string, number][] {
+  const counts = new Map<string, number>();
+  for (const { labels } of alerts) counts.set(labels.alertname ?? "", (counts.get(labels.alertname ?? "") ?? 0) + 1);
+  return [...counts].sort((a, b) => b[1] - a[1] || a[0].localeCompare(b[0]));
+}
+
+function AckDialog({ load, session, close, done }: { load: LoadAlerts; session: Session; close: () => void; done: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const [name, type] = useState("");
+  const selection = useLive(load, "ack", 0);
+  const [knownAuthor] = useState(session.user ?? remembered());
+  const [author, setAuthor] = useState(knownAuthor);
+  const [comment, setComment] = useState("");
+  const [act, error] = useChange();
   useEffect(() => {
     dialog.current?.showModal();
+    addEventListener("hashchange", close);
+    return () => removeEventListener("hashchange", close);
   }, []);
+
+  const submit = async () => {
+    const fingerprints = selection.data?.alerts.map((a) => a.fingerprint);
+    await send("POST", "api/v2/tocsin/acks", { fingerprints, createdBy: author.trim(), comment });
+    if (!session.user) remember(author.trim());
+    close();
+    done();
+  };
   return (
-    <dialog ref={dialog} class="small" onClose={close} aria-label="Who are you">
-      <form class="silence" onSubmit={(e) => { e.preventDefault(); named(name.trim()); }}>
-        <label>Who has it? <input required pattern=".*\S.*" autocomplete="username" value={name} onInput={(e) => type(e.currentTarget.value)} /></label>
-        <div class="actions"><button class="primary">Ack</button><button type="button" onClick={close}>Cancel</button></div>
+    <dialog ref={dialog} class="ack" onClose={close} aria-label="Acknowledge alerts">
+      <form class="silence" onSubmit={(e) => { e.preventDefault(); act(submit); }}>
+        <Loaded live={selection}>
+          {({ alerts, total }) => (
+            <>
+              <h2>Acknowledge {alertsCount(alerts.length)}{total > alerts.length && ` of ${total}`}</h2>
+              <p class="labels">{countByName(alerts).map(([name, count]) => <span class="label">{name} × {count}</span>)}</p>
+            </>
+          )}
+        </Loaded>
+        <p class="dim">
+          Repeated notifications stop until these alerts resolve or the acknowledgement expires. New alerts and resolutions are still notified.
+        </p>
+        <label class="field wide">Your name
+          <input name="author" required pattern=".*\S.*" autocomplete="username" autofocus={!knownAuthor} readOnly={!!session.user}
+            value={author} onInput={(e) => setAuthor(e.currentTarget.value)} />
+        </label>
+        <label class="field wide">Comment
+          <input name="comment" placeholder="optional" autofocus={!!knownAuthor} value={comment} onInput={(e) => setComment(e.currentTarget.value)} />
+        </label>
+        <Trouble text={error} />
+        <div class="actions">
+          <button class="primary" disabled={!selection.data?.alerts.length}>Acknowledge</button>
+          <button type="button" onClick={close}>Cancel</button>
+        </div>
       </form>
     </dialog>
+  );
+}
+
+/* The detail page of an acknowledgement. */
+export function AckDetails({ silence, again }: { silence: Silence; again: () => void }) {
+  const [act, error] = useChange(again);
+  const fingerprints = silence.annotations!.ack_alerts.split(","), shown = fingerprints.slice(0, 50);
+  const expired = silence.status.state === "expired";
+  return (
+    <article class="card">
+      <h1>Acknowledgement <span class="dim">{silence.status.state}</span></h1>
+      <p><Text text={silence.comment} /></p>
+      <p>Created by {silence.createdBy} at <Time at={silence.startsAt} />; {expired ? "expired" : "expires"} <Time at={silence.endsAt} ago />.</p>
+      <p>It was created for {alertsCount(fingerprints.length)} and ends for each when that alert resolves.</p>
+      <p class="labels">
+        {shown.map((fp) => <a class="label" href={`#/alert/${fp}`}>{fp}</a>)}
+        {fingerprints.length > shown.length && `and ${fingerprints.length - shown.length} more`}
+      </p>
+      {!expired && <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>} <Trouble text={error} />
+    </article>
   );
 }

@@ -4,33 +4,37 @@ import { fromLabels } from "../matchers";
 import { DayBars, Empty, LabelList, Loaded, Severity, Text, Time, useDay } from "../parts";
 import { ALL_STATES, type Place, labelsLink } from "../router";
 import type { Event, Groups, Session } from "../types";
-import { AckButton, acksOf } from "./ack";
-import { AlertState, Source } from "./alerts";
+import { AlertAckButton } from "./ack";
+import { AlertState } from "./group";
+import { AlertGraph, SourceLink, useIsLocal } from "./source";
 import { Accounts } from "./why";
 
 export function AlertPage({ place, session }: { place: Place; session: Session }) {
   const which = "fingerprint=" + encodeURIComponent(place.arg || "-");
   const live = useOwn<Groups>("groups?" + which);
   const hours = useDay([place.arg])[place.arg];
+  const isLocal = useIsLocal(live.data?.groups[0]?.examples ?? [], session);
   return (
     <Loaded live={live}>
       {({ groups, acks }) => {
         const a = groups[0]?.examples[0];
+        const [ackId] = Object.keys(groups[0]?.ackCounts ?? {});
         return !a ? <PastAlert which={which} /> : (
           <>
             <article class="card">
               <h1><Severity labels={a.labels} /> {a.labels.alertname}</h1>
-              <p><AlertState a={a} acks={acks} outOfHours={groups.every((g) => g.states.muted)} />; began <Time at={a.startsAt} />, last heard <Time at={a.updatedAt} ago /> <DayBars hours={hours} /></p>
+              <p><AlertState a={a} ackId={ackId} acks={acks} outOfHours={groups.every((g) => g.states.muted)} />; started <Time at={a.startsAt} />, last received <Time at={a.updatedAt} ago /> <DayBars hours={hours} /></p>
               <LabelList labels={a.labels} />
               <div class="tools">
-                <AckButton matchers={fromLabels(a.labels)} firing={1} shown={1} held={acksOf([a], acks)} session={session} done={live.again} />
+                <AlertAckButton alert={a} ackId={ackId} acks={acks} session={session} done={live.again} />
                 <a class="button" href={labelsLink("silences/new", a.labels)}>Silence</a>
-                <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>In its group</a>
-                <Source a={a} session={session} />
+                <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>Show group</a>
+                <SourceLink alert={a} isLocal={isLocal} />
               </div>
               <dl>{Object.entries(a.annotations).map(([n, v]) => <><dt>{n}</dt><dd class="description"><Text text={v} /></dd></>)}</dl>
+              <AlertGraph alerts={[a]} isLocal={isLocal} />
             </article>
-            <Accounts which={which} key={a.status.state} matchers={fromLabels(a.labels)} />
+            <Accounts which={which} key={a.status.state + ackId} matchers={fromLabels(a.labels)} />
           </>
         );
       }}

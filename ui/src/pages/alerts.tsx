@@ -1,13 +1,13 @@
-/* What fires, by group: the page where notifications lead. The server sums up; a group that is opened loads its alerts. */
+/* The alert list, to which notifications link. It has the filters and one row per group (group.tsx). */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { get, useLive, useOwn } from "../api";
 import { equals, filterOf, filterParams, fromLabels, parseFilter, quoteRegex, same, showFilter, showMatcher } from "../matchers";
-import { AnnotationLinks, DayBars, Empty, Graph, LabelList, Loaded, Outside, Paged, Severity, Text, Time, alertsCount, summaryOf, useDay, useSteady } from "../parts";
-import { ALL_STATES, type Place, alertsLink, go, labelsLink, withParams } from "../router";
-import { full, now, relative } from "../time";
-import type { Acks, Alert, Event, Group, GroupAlerts, Groups, Labels, Match, Matcher, Mutes, Session, Silence, States } from "../types";
-import { AckButton, acksOf } from "./ack";
-import { SilenceSheet, isAck } from "./silence";
+import { Empty, LabelList, Loaded, Paged, Time, alertsCount, useDay, useSteady } from "../parts";
+import { type Place, go, labelsLink, withParams } from "../router";
+import { now } from "../time";
+import type { Event, Group, Groups, Matcher, Mutes, Session, Silence, States } from "../types";
+import { Attempt, GroupRow, belongsTo, fetchLastNotifications, highestSeverity, severityRank, useLastNotifications } from "./group";
+import { SilenceSheet } from "./silence";
 
 const STATES: [keyof States, string, string][] = [
   ["active", "▲", "firing"], ["acknowledged", "◐", "acknowledged"], ["silenced", "◌", "silenced"], ["inhibited", "⊘", "inhibited"], ["muted", "◷", "muted"],
@@ -15,20 +15,8 @@ const STATES: [keyof States, string, string][] = [
 const on = (place: Place, state: keyof States) =>
   place.params.has(state) ? place.params.get(state) !== "false" : place.page === "group" || state === "active" || state === "acknowledged";
 
-const SUMMARY_MAX = 200; // the page of the alert has all of it
-const cut = (summary: string) => (summary.length > SUMMARY_MAX ? summary.slice(0, SUMMARY_MAX) + "…" : summary);
-const PAGE = 200, MEMBERS_MAX = 2000;
 const SOON_MS = 15 * 60_000;
-const RANK = ["critical", "page", "error", "warning", "info", "none"];
-const rankOf = (severity: string) => (RANK.indexOf(severity.toLowerCase()) + 1 || RANK.indexOf("warning") + 1.5);
-const worstOf = (g: Group) => [...g.severities].sort((a, b) => rankOf(a) - rankOf(b))[0] ?? "";
-const rank = (g: Group) => (g.states.active ? 0 : 100) + rankOf(worstOf(g));
-
-const lastWords = async (query: string, signal: AbortSignal) =>
-  (await get<{ events: Event[] }>("api/v2/tocsin/events?kind=notification&latest=true&" + query, signal)).events;
-const useLastWords = (query: string | null) => useLive(query ? (signal) => lastWords(query, signal) : null, query ?? "").data;
-/* What was said of an earlier group with the same labels does not count. */
-const isOf = (e: Event, g: Group) => e.groupId === g.id && (e.at >= g.since || Date.parse(g.since) > now());
+const rank = (g: Group) => (g.states.active ? 0 : 100) + severityRank(highestSeverity(g.severities));
 
 /* Matchers to complete the filter with, those of most alerts first. */
 function hintsOf(groups: Group[]): string[] {
@@ -64,15 +52,15 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
   if (by) ask.set("by", by.join(","));
   const live = useOwn<Groups>("groups?" + ask);
 
-  const [lost, told] = useLive((signal) => Promise.all([lastWords("failed=true&limit=500", signal), lastWords("limit=200", signal)]), "told").data ?? [];
-  const lossOf = (g: Group) => lost?.find((e) => isOf(e, g));
+  const [lost, told] = useLive((signal) => Promise.all([fetchLastNotifications("failed=true&limit=500", signal), fetchLastNotifications("limit=200", signal)]), "told").data ?? [];
+  const lossOf = (g: Group) => lost?.find((e) => belongsTo(e, g));
   const undelivered = (live.data?.groups ?? []).filter(lossOf).reduce((n, g) => n + g.count, 0);
   const onlyLost = place.params.has("undelivered");
   const groups = (live.data?.groups ?? []).filter((g) => (!onlyLost || lossOf(g)) && (!place.arg || g.id === place.arg))
     .sort((a, b) => rank(a) - rank(b) || b.since.localeCompare(a.since) || a.id.localeCompare(b.id));
   const day = useDay(by ? [] : groups.map((g) => g.id));
   /* A notification's link names only the receiver: what it was told last is opened, and stays so. */
-  const paged = useMemo(() => (receiver ? told?.find((e) => groups.some((g) => isOf(e, g)))?.groupId : undefined), [receiver, !told, !live.data]);
+  const paged = useMemo(() => (receiver ? told?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined), [receiver, !told, !live.data]);
   const opened = open ?? (groups.length === 1 ? groups[0].id : paged);
   const [rows, news] = useSteady([...groups].sort((a, b) => Number(b.id === paged) - Number(a.id === paged)), place.query);
   const unsearched = useRef<Group[]>([]);
@@ -110,21 +98,21 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
             </button>
           )}
         </div>
-        <label>receiver{" "}
+        <label>Receiver{" "}
           <select value={receiver} onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}>
-            <option value="">all</option>
+            <option value="">All</option>
             {(live.data?.receivers ?? []).map((r) => <option value={quoteRegex(r)}>{r}</option>)}
             {receiver && !receiverName && <option value={receiver}>{receiver}</option>}
           </select>
         </label>
-        <label class="by">group by{" "}
-          <input size={12} placeholder="the route's" value={by?.join(",") ?? ""}
+        <label>Group by{" "}
+          <input size={12} placeholder="route default" value={by?.join(",") ?? ""}
             onChange={(e) => go(withParams(place, { group: e.currentTarget.value || null, customGrouping: e.currentTarget.value ? "true" : null }))} />
         </label>
-        {live.at > 0 && <span class="dim as-of">as of <Time at={live.at} seconds /></span>}
+        {live.at > 0 && <span class="dim as-of">Updated <Time at={live.at} seconds /></span>}
       </div>
       {news}
-      {gone && <section class="card"><h2>The last notification was about something else</h2><Told e={gone} /></section>}
+      {gone && <section class="card"><h2>The last notification was for a group that is not shown</h2><Told e={gone} /></section>}
       {!!live.data?.totals.silenced && <EndingSoon />}
       <Loaded live={live}>
         {(d) => {
@@ -132,9 +120,9 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
           return groups.length ? (
             <ul class="rows">
               <Paged items={rows} size={50}>
-                {(g) => <GroupRow key={g.id} g={g} last={lossOf(g) ?? told?.find((e) => isOf(e, g))} hours={day[g.id]} filter={filter.matchers}
-                  acks={d.acks} open={opened === g.id} pick={pick} ask={ask}
-                  toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })} silence={silence} session={session} again={live.again} />}
+                {(g) => <GroupRow key={g.id} g={g} last={lossOf(g) ?? told?.find((e) => belongsTo(e, g))} hours={day[g.id]} filter={filter.matchers}
+                  acks={d.acks} open={opened === g.id} pick={pick} query={ask}
+                  toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })} silence={silence} session={session} reload={live.again} />}
               </Paged>
             </ul>
           ) : hidden.length ? (
@@ -144,7 +132,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
             </Empty>
           ) : (
             <>
-              <Empty>{filter.matchers.length || receiver || words || onlyLost || place.arg ? <>Nothing that matches fires now. <a href="#/alerts">Show all</a></> : "Nothing fires."}</Empty>
+              <Empty>{filter.matchers.length || receiver || words || onlyLost || place.arg ? <>No firing alerts match. <a href="#/alerts">Show all</a></> : "No alerts are firing."}</Empty>
               {(receiverName || place.arg) && <ToldLast query={new URLSearchParams({ receiver: receiverName ?? "", group: place.arg })} />}
             </>
           );
@@ -158,167 +146,24 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
 /* Silences whose end will wake somebody. */
 function EndingSoon() {
   const active = useLive((signal) => get<Silence[]>("api/v2/silences?expired=false&pending=false", signal), "active", 60_000).data ?? [];
-  const soon = active.filter((s) => !isAck(s) && Date.parse(s.endsAt) > now() && Date.parse(s.endsAt) < now() + SOON_MS);
+  const soon = active.filter((s) => Date.parse(s.endsAt) > now() && Date.parse(s.endsAt) < now() + SOON_MS);
   const mutes = useOwn<Mutes>(soon.length ? "mutes" : null).data ?? {};
   return <>{soon.filter((s) => mutes[s.id]).slice(0, 3).map((s) =>
-    <p class="warn">◌ <a href={`#/silences/${s.id}`}>A silence by {s.createdBy}</a> ends <Time at={s.endsAt} ago /> and still mutes {alertsCount(mutes[s.id]!)}.</p>)}</>;
+    <p class="warn">◌ <a href={`#/silences/${s.id}`}>A silence by {s.createdBy}</a> expires <Time at={s.endsAt} ago /> and still mutes {alertsCount(mutes[s.id]!)}.</p>)}</>;
 }
 
 /* Who comes late to a notification's link still learns what it was about. */
 function ToldLast({ query }: { query: URLSearchParams }) {
-  const events = useLastWords("limit=5&" + query);
+  const events = useLastNotifications("limit=5&" + query);
   return events?.length ? (
     <section class="card">
-      <h2>The last notifications</h2>
+      <h2>Recent notifications</h2>
       {events.map((e) => <Told e={e} />)}
     </section>
   ) : null;
 }
 
-const Told = ({ e }: { e: Event }) => <p class="head"><Attempt e={e} /> <LabelList labels={e.labels} /> <a href={labelsLink("why", e.labels)}>What became of it</a></p>;
-const Attempt = ({ e }: { e: Event }) => <span class={e.ok ? "dim" : "trouble"}>✉ {e.receiver} <Time at={e.at} /> {e.ok ? "✓" : `✖ ${e.error}`}</span>;
-
-function GroupRow({ g, last, hours, filter, acks, open, toggle, pick, silence, ask, session, again }: {
-  g: Group; last: Event | undefined; hours: number[] | undefined; filter: Matcher[];
-  acks: Acks; open: boolean; toggle: () => void; ask: URLSearchParams; session: Session; again: () => void;
-  pick: (n: string, v: string, not: boolean) => void; silence: (ms: Matcher[]) => void;
-}) {
-  const all: Labels = { ...g.common, ...g.labels };
-  const name = all.alertname ?? Object.values(g.labels)[0] ?? "alerts";
-  const summary = summaryOf(g.examples[0].annotations);
-  const handled = g.states.active === 0;
-  const varying = Object.entries(g.varying).sort((a, b) => a[1] - b[1]);
-  /* The group's labels alone would also mute the alerts of that name on other teams' routes. */
-  const matchers = [...fromLabels({ ...g.labels, ...g.common }), ...filter.filter((m) => !Object.hasOwn(all, m.name))];
-  const held = g.states.acknowledged === g.count ? acksOf(g.examples, acks) : [];
-  return (
-    <li class={`row ${handled ? "handled" : ""} ${open ? "open" : ""}`}>
-      <div class="head">
-        <button class="name" aria-expanded={open} onClick={toggle}>
-          <Severity labels={{ severity: worstOf(g) }} /> <b>{name}</b>
-        </button>
-        <LabelList labels={g.labels} pick={pick} skip={["alertname", "severity"]} />
-        <span class="count">{g.count}</span>
-        {held.length > 0 ? <b class="held">◐ {[...new Set(held.map((id) => acks[id]))].join(", ")} has it</b>
-          : g.states.acknowledged > 0 && <span title="acknowledged">◐ {g.states.acknowledged}</span>}
-        {g.states.silenced > 0 && <span title="silenced">◌ {g.states.silenced}</span>}
-        {g.states.inhibited > 0 && <span title="inhibited">⊘ {g.states.inhibited}</span>}
-        {g.states.muted > 0 && <span title="muted by a time interval">◷ {g.states.muted}</span>}
-        <span class="facts">
-          <span class="dim">{Date.parse(g.since) > now() ? "from" : "since"} <Time at={g.since} /> ({relative(g.since)})</span>
-          <DayBars hours={hours} />
-          {last && !open ? <Attempt e={last} /> : !ask.has("by") && <span class="dim">for {g.receiver}</span>}
-        </span>
-      </div>
-      <span class="actions">
-        <AckButton matchers={matchers} firing={g.states.active} shown={g.count} held={held} session={session} done={again} />
-        <button data-key="s" onClick={() => silence(matchers)}>Silence</button>
-        <a class="button" data-key="w" href={labelsLink("why", Object.keys(all).length ? all : g.examples[0].labels)}>Why</a>
-      </span>
-      <div class="summary">
-        <Text text={cut(summary)} />{" "}
-        <AnnotationLinks annotations={{ ...g.examples[0]?.annotations, ...g.annotations }} />
-        {!open && all.instance && !g.labels.instance && !summary.includes(all.instance) && <span class="dim"> {all.instance}</span>}
-        {!open && varying.slice(0, 3).map(([n, count]) => <span class="dim"> {n}: {count} values</span>)}
-      </div>
-      {open && <OpenGroup g={g} ask={ask} pick={pick} silence={silence} session={session} />}
-    </li>
-  );
-}
-
-/* Labels that all share are said once; the others are columns. */
-function OpenGroup({ g, ask, pick, silence, session }: {
-  g: Group; ask: URLSearchParams; session: Session; pick: (n: string, v: string, not: boolean) => void; silence: (ms: Matcher[]) => void;
-}) {
-  const params = new URLSearchParams(ask);
-  params.set("group", g.id);
-  const [limit, widen] = useState(PAGE);
-  const live = useLive((signal) => get<GroupAlerts>(`api/v2/tocsin/alerts?${params}&limit=${limit}`, signal), String(params), undefined, JSON.stringify([g.count, g.states, limit]));
-  const told = useLastWords(ask.has("by") ? null : "group=" + g.id);
-  const day = useDay(live.data?.alerts.map((a) => a.fingerprint) ?? []);
-  const mutes = useOwn<Mutes>("mutes").data;
-  const expression = senderQuery(g.examples[0]).get("g0.expr");
-  const shown = summaryOf(g.examples[0].annotations), own = live.data?.alerts.some((a) => summaryOf(a.annotations) !== shown);
-  const columns = Object.entries(g.varying).sort((a, b) => b[1] - a[1]).slice(0, 6).map(([n]) => n).sort();
-  return (
-    <div class="inside">
-      <LabelList labels={g.common} pick={pick} />
-      {g.annotations.description && g.annotations.description !== shown && <p class="description"><Text text={g.annotations.description} /></p>}
-      {told && (
-        <p class="told">
-          {told.map((e) => (isOf(e, g) || !e.ok ? <Attempt e={e} /> : <span class="dim">✉ {e.receiver} not told since this began</span>))}
-          {told.length === 0 && <span class="dim">No notification of it is known.</span>}
-          <a href={`#/group/${g.id}`}>Link to this group</a>
-        </p>
-      )}
-      <Elsewhere labels={{ ...g.common, ...g.labels }} count={g.count} />
-      {session.metrics && expression && <Graph expression={expression} fired={new Date(g.examples[0].startsAt).getTime()} />}
-      <Loaded live={live}>
-        {(d) => (
-          <div class="scroll">
-            <table class="members">
-              <thead><tr>{columns.map((c) => <th>{c}</th>)}{own && <th>summary</th>}<th>since</th><th>last day</th><th>state</th><th /></tr></thead>
-              <tbody>
-                {d.alerts.map((a) => (
-                  <tr key={a.fingerprint} class={a.status.state === "suppressed" ? "handled" : ""}>
-                    {columns.map((c) => <td data-name={c}><button class="cell" onClick={(e) => pick(c, a.labels[c] ?? "", e.altKey)}>{a.labels[c] ?? "–"}</button></td>)}
-                    {own && <td class="own"><Text text={cut(summaryOf(a.annotations))} /></td>}
-                    <td data-name="since"><Time at={a.startsAt} /></td>
-                    <td><DayBars hours={day[a.fingerprint]} /></td>
-                    <td><AlertState a={a} acks={d.acks} outOfHours={!ask.has("by") && g.states.muted > 0} />
-                      {mutes?.[a.fingerprint] && <>, <a href="#/alerts?active=false&acknowledged=false&inhibited=true">inhibits {alertsCount(mutes[a.fingerprint]!)}</a></>}</td>
-                    <td class="actions">
-                      <button onClick={() => silence(fromLabels(a.labels))}>Silence</button>
-                      <a class="button" href={labelsLink("why", a.labels)}>Why</a>
-                      <a class="button" href={`#/alert/${a.fingerprint}`}>Details</a>
-                      <Source a={a} session={session} />
-                    </td>
-                  </tr>
-                ))}
-              </tbody>
-            </table>
-            {d.total > d.alerts.length && <p class="dim">{d.alerts.length} of {d.total}{limit < MEMBERS_MAX
-              ? <> <button onClick={() => widen(limit + PAGE)}>Show more</button></> : ": add to the filter to see the others."}</p>}
-          </div>
-        )}
-      </Loaded>
-    </div>
-  );
-}
-
-/* What else has the label by which things fail together. */
-function Elsewhere({ labels, count }: { labels: Labels; count: number }) {
-  const name = ["cluster", "region", "datacenter", "zone", "environment", "env", "namespace", "instance", "job"].find((n) => labels[n]);
-  const filter = name ? showMatcher(equals(name, labels[name])) : "";
-  const ask = new URLSearchParams({ filter });
-  const live = useOwn<Match>(filter && "match?" + ask);
-  const more = (live.data?.count ?? 0) + (live.data?.already ?? 0) - count;
-  if (more <= 0) return null;
-  return <p><a href={alertsLink(`{${filter}}`, ALL_STATES)}>Also firing with {filter}: {more}</a></p>;
-}
-
-const senderQuery = (a: Alert) => new URLSearchParams(a.generatorURL?.split("?")[1]);
-
-/* Where the alert comes from. An expression is opened as a graph around the time when it fired, also here if there is a store. */
-export function Source({ a, session }: { a: Alert; session: Session }) {
-  if (!a.generatorURL?.startsWith("http")) return null;
-  const query = senderQuery(a), end = Date.parse(a.startsAt) + 3600e3;
-  if (!query.has("g0.expr")) return <Outside href={a.generatorURL}>source</Outside>;
-  query.set("g0.tab", "0");
-  query.set("g0.range_input", "2h");
-  if (end < now()) query.set("g0.end_input", full(end).slice(0, 19).replace("T", " "));
-  return session.metrics ? <a href={"query?" + query}>graph</a> : <Outside href={`${a.generatorURL.split("?")[0]}?${query}`}>graph</Outside>;
-}
-
-export function AlertState({ a, acks, outOfHours }: { a: Alert; acks: Acks; outOfHours: boolean }) {
-  const s = a.status;
-  const ack = acksOf([a], acks);
-  if (ack.length) return <>◐ <a href={`#/silences/${ack[0]}`}>{acks[ack[0]]} has it</a></>;
-  if (s.silencedBy.length) return <>◌ {s.silencedBy.map((id) => <a href={`#/silences/${id}`}>silenced</a>)}</>;
-  if (s.inhibitedBy.length) return <>⊘ <a href={`#/alert/${s.inhibitedBy[0]}`}>inhibited</a></>;
-  if (outOfHours) return <>◷ muted at this time</>;
-  return <>▲ firing</>;
-}
+const Told = ({ e }: { e: Event }) => <p class="head"><Attempt e={e} /> <LabelList labels={e.labels} /> <a href={labelsLink("why", e.labels)}>Show details</a></p>;
 
 /* Matchers are taken with Enter; where `find` is given, plain words filter while they are typed. */
 export function FilterBox({ matchers, rest, set, words = "", find, hints = [] }: {
@@ -351,7 +196,7 @@ export function FilterBox({ matchers, rest, set, words = "", find, hints = [] }:
           <button type="button" aria-label={`Remove ${showMatcher(m)}`} onClick={() => set(matchers.filter((_, k) => k !== i))}>✕</button>
         </span>
       ))}
-      <input type="search" aria-label="Filter" list="hints" placeholder={find ? "words, or name=value" : "name=value"} value={text} aria-invalid={!!bad} onInput={(e) => type(e.currentTarget.value)} />
+      <input type="search" aria-label="Filter" list="hints" placeholder={find ? "Filter by text or label=value" : "name=value"} value={text} aria-invalid={!!bad} onInput={(e) => type(e.currentTarget.value)} />
       <datalist id="hints">{hints.filter((h) => h.includes(text)).slice(0, 12).map((h) => <option value={h} />)}</datalist>
       {bad && <span class="trouble" role="alert">{bad}</span>}
     </form>

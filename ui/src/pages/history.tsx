@@ -1,5 +1,5 @@
 /* What happened: a lane for each name of alert on top, when it fired and who was told; the same in words below. */
-import { useRef } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { get, useLive } from "../api";
 import { filterOf, filterParams, showFilter } from "../matchers";
 import { Empty, Loaded, Time, Words } from "../parts";
@@ -20,14 +20,20 @@ interface Lane { name: string; fires: [number, number][]; told: { at: number; ok
 /* Events come newest first. Of alerts that share a name the lane says when any of them fired. */
 function lanesOf(events: Event[], from: number, to: number): Lane[] {
   const lanes = new Map<string, Lane & { firing: Set<string>; since: number }>();
+  const laneOf = (name: string) => {
+    if (!lanes.has(name)) lanes.set(name, { name, fires: [], told: [], firing: new Set(), since: from });
+    return lanes.get(name)!;
+  };
   for (const e of [...events].reverse()) {
-    const name = e.labels.alertname;
-    if (!name) continue;
-    const lane = lanes.get(name) ?? { name, fires: [], told: [], firing: new Set<string>(), since: from };
-    lanes.set(name, lane);
-    const at = Date.parse(e.at), who = JSON.stringify(e.labels);
-    if (e.kind === "notification") lane.told.push({ at, ok: e.ok, text: e.text });
-    else if (e.text.startsWith("fires")) {
+    const at = Date.parse(e.at);
+    if (e.kind === "notification") {
+      /* The labels of a notification are those of its group, which need not include the alert name. */
+      for (const name of e.labels.alertname ? [e.labels.alertname] : e.alertNames ?? []) laneOf(name).told.push({ at, ok: e.ok, text: e.text });
+      continue;
+    }
+    if (!e.labels.alertname) continue;
+    const lane = laneOf(e.labels.alertname), who = JSON.stringify(e.labels);
+    if (e.text.startsWith("fires")) {
       if (!lane.firing.size) lane.since = at;
       lane.firing.add(who);
     } else if (e.text.startsWith("resolved")) {
@@ -36,7 +42,7 @@ function lanesOf(events: Event[], from: number, to: number): Lane[] {
     }
   }
   for (const lane of lanes.values()) if (lane.firing.size) lane.fires.push([lane.since, to]);
-  return [...lanes.values()].sort((a, b) => b.fires.length + b.told.length - a.fires.length - a.told.length).slice(0, LANES);
+  return [...lanes.values()].sort((a, b) => b.fires.length + b.told.length - a.fires.length - a.told.length);
 }
 
 /* What is said again and again of one thing is one row, whatever happens to others in between. */
@@ -60,9 +66,10 @@ function Lanes({ events, from, to, zoom }: { events: Event[]; from: number; to: 
     pressed.current = NaN;
     if (Math.abs(a - b) > (to - from) / 200) zoom(Math.min(a, b), Math.max(a, b));
   };
-  const lanes = lanesOf(events, from, to);
+  const [expanded, setExpanded] = useState(false);
+  const all = lanesOf(events, from, to), lanes = expanded ? all : all.slice(0, LANES);
   const x = (at: number) => Math.max(0, Math.min(WIDTH, ((at - from) / (to - from)) * WIDTH));
-  return (
+  const timeline = (
     <table class="lanes" aria-hidden="true">
       <tbody>
         {lanes.map((l) => (
@@ -79,18 +86,25 @@ function Lanes({ events, from, to, zoom }: { events: Event[]; from: number; to: 
         ))}
         <tr class="dim"><th /><td><span>{clock(from)}</span><span>{clock((from + to) / 2)}</span><span>{clock(to)}</span></td></tr>
       </tbody>
-      <caption><i class="fires" /> fires <i class="sent" /> told <i class="refused" /> not delivered · drag to zoom</caption>
+      <caption><i class="fires" /> firing <i class="sent" /> sent <i class="refused" /> failed · drag to zoom</caption>
     </table>
+  );
+  return (
+    <>
+      {timeline}
+      {all.length > lanes.length && <p class="dim">Showing {lanes.length} of {all.length} alert names. <button onClick={() => setExpanded(true)}>Show all</button></p>}
+    </>
   );
 }
 
-export function HistoryPage({ place }: { place: Place }) {
+export default function HistoryPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
   const kind = place.params.get("kind") ?? "";
   const span = place.params.get("span") ?? "1d";
   const given = place.params.get("to");
   const chosen = place.params.has("span") || place.params.has("from"); // else the lanes begin with the first event
   const ask = new URLSearchParams(place.params);
+  ask.set("alertNames", "true");
   ask.delete("span");
   ask.delete("filter");
   filterParams(filter.matchers).forEach((m) => ask.append("filter", m));

@@ -11,7 +11,7 @@ const stateOf = (r: Rule) => (r.health === "err" ? "err" : (r.state ?? (r.health
 const isActive = (r: Rule) => r.state === "firing" || r.state === "pending";
 const ORDER = ["err", "firing", "pending", "unknown", "inactive"];
 
-export function RulesPage({ place, session }: { place: Place; session: Session }) {
+export default function RulesPage({ place, session }: { place: Place; session: Session }) {
   const words = (place.params.get("search") ?? "").toLowerCase();
   const wanted = [...place.params.getAll("state"), ...place.params.getAll("health")];
   const live = useLive((signal) => get1<{ groups: RuleGroup[] }>("rules?exclude_alerts=true", signal), "rules");

@@ -7,6 +7,7 @@ import { Copy, Empty, Loaded, Paged, Search, Text, Time, Trouble, alertsCount } 
 import { ALL_STATES, type Place, alertsLink, go, withParams } from "../router";
 import { clock, fromField, full, now, parseSpan, relative, span, toField } from "../time";
 import type { Match, Matcher, Mutes, Session, Silence } from "../types";
+import { AckDetails, isAck } from "./ack";
 
 const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
 const NO_COMMENT = "silenced from the pages";
@@ -33,7 +34,7 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
   const ms = parseSpan(duration);
   const [later, postpone] = useState(old?.status.state === "pending" ? Date.parse(old.startsAt) : 0);
   const [act, refusal] = useChange();
-  /* An edit that leaves the times alone keeps them, and an acknowledgement stays one. */
+  /* An edit that leaves the times alone keeps them. */
   const sameEnd = old && old.status.state !== "expired" && duration === firstDuration && (old.status.state === "active" || later === Date.parse(old.startsAt));
   const end = () => (sameEnd ? Date.parse(old.endsAt) : Math.max(later, now()) + (ms ?? 0));
 
@@ -63,7 +64,7 @@ export function SilenceForm({ start, rest = "", session, old, done }: {
     fail("");
     const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
       id: old?.id, matchers: used, createdBy: author, comment: comment || NO_COMMENT,
-      annotations: old && (sameEnd ? old.annotations : withFixedEnd(old)),
+      annotations: old?.annotations,
       startsAt: old?.status.state === "active" ? old.startsAt : full(later || now() - 60_000), endsAt: full(end()),
     });
     if (!session.user && author !== old?.createdBy) remember(author);
@@ -150,7 +151,7 @@ export function SilencePage({ place, session, edit }: { place: Place; session: S
   const live = useLive((signal) => get<Silence>(`api/v2/silence/${encodeURIComponent(id)}`, signal), "silence " + id, edit ? 0 : undefined);
   return (
     <Loaded live={live}>
-      {(s) => edit ? (
+      {(s) => isAck(s) ? <AckDetails silence={s} again={live.again} /> : edit ? (
         <section class="card">
           <h1>Edit silence</h1>
           <SilenceForm start={{ matchers: s.matchers, duration: leftOf(s) }} old={s} session={session} done={(saved) => go(`#/silences/${saved}`)} />
@@ -174,8 +175,6 @@ const leftOf = (s: Silence) => {
   return left > 0 ? span(left) : "2h";
 };
 
-export const isAck = (s: Silence) => s.annotations?.until === "resolved";
-const withFixedEnd = (s: Silence) => (isAck(s) ? { ...s.annotations, until: undefined } : s.annotations);
 async function expire(silences: Silence[]): Promise<void> {
   const mutes = await get<Mutes>("api/v2/tocsin/mutes");
   const muted = silences.reduce((n, s) => n + (mutes[s.id] ?? 0), 0);
@@ -211,7 +210,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
   const words = (place.params.get("words") ?? "").toLowerCase();
   const state = place.params.get("state") ?? "active";
   const params = filterParams(filter.matchers);
-  const live = useLive((signal) => get<Silence[]>("api/v2/silences?" + params, signal), "silences?" + params);
+  const live = useLive(async (signal) => (await get<Silence[]>("api/v2/silences?" + params, signal)).filter((s) => !isAck(s)), "silences?" + params);
   const has = (s: Silence) => !words || `${s.createdBy} ${s.comment} ${showFilter(s.matchers)}`.toLowerCase().includes(words);
   const some = (live.data ?? []).filter((s) => s.status.state === state && has(s) && (!author || s.createdBy === author)).sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
   const mutes = useOwn<Mutes>("mutes", undefined, String(some.length)).data;
@@ -251,7 +250,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                     <div class="head">
                       {state !== "expired" && <input type="checkbox" class="name" data-key="x" aria-label={`Mark ${showFilter(s.matchers)}`} checked={marks.includes(s.id)}
                         onChange={() => mark(marks.includes(s.id) ? marks.filter((id) => id !== s.id) : [...marks, s.id])} />}
-                      <span class="when">{state === "pending" ? <>starts <Time at={s.startsAt} ago /></> : state === "active" && isAck(s) ? "until resolved"
+                      <span class="when">{state === "pending" ? <>starts <Time at={s.startsAt} ago /></>
                         : <>{state === "expired" ? "ended" : "ends"} <Time at={s.endsAt} ago /></>}</span>
                       <a class="labels" href={`#/silences/${s.id}`}>{[...s.matchers].sort((a, b) => a.name.localeCompare(b.name)).map((m) => <span class="label">{showMatcher(m)}</span>)}</a>
                       <span class="dim">{s.createdBy}</span>

@@ -29,7 +29,7 @@ function Replicas() {
       <Loaded live={live}>
         {(c) => (
           <>
-            <p>{c.status === "disabled" ? "This one stands alone: --cluster.listen-address is empty." : c.agree ? `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas agree`}, ${c.status}.`
+            <p>{c.status === "disabled" ? "This one stands alone: --cluster.listen-address is empty." : c.agree ? `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas in sync`}, ${c.status}.`
               : <span class="trouble">{c.replicas.filter((r) => r.troubles.length).length} of {c.replicas.length} replicas differ or do not answer.</span>}</p>
             <div class="scroll" tabIndex={0}>
               <table class="replicas">
