@@ -8,8 +8,8 @@
  * use up however many alerts there are; what goes beyond comes out of TEMPLATE_STEPS_MAX for the whole turn. */
 #include "rules/rules_int.h"
 
-#define OWN_STEPS   2048
-#define QUERY_STEPS 512 /* what a query is worth */
+#define OWN_STEPS   4096
+#define QUERY_STEPS 1024 /* what a query is worth */
 
 /* ---- the dot ---- */
 

@@ -27,7 +27,7 @@ enum template_flavour { TEMPLATE_ALERTMANAGER = 1, TEMPLATE_PROMETHEUS = 2 };
 #define TEMPLATE_TEXT_BYTES_MAX   (4 * 1024 * 1024)  /* of one file or text */
 #define TEMPLATE_OUTPUT_BYTES_MAX (16 * 1024 * 1024) /* defaults of struct template_run */
 #define TEMPLATE_MEMORY_BYTES_MAX (64 * 1024 * 1024)
-#define TEMPLATE_STEPS_MAX        (20 * 1000 * 1000)
+#define TEMPLATE_STEPS_MAX        (40 * 1000 * 1000)
 #define TEMPLATE_DEPTH_MAX        1000 /* of template calls, and of nested actions */
 
 /* The functions that a flavour adds to Go's own. */

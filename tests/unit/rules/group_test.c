@@ -95,8 +95,8 @@ static void turns_give(struct rule_world w, bool of_api, const char *const *text
 static void the_templates_of_a_posted_group_are_bounded_together(void **state)
 {
     (void)state;
-    /* Worth some 12 million steps, and quickly done. */
-    const char *heavy = "{{ if match \"a.{300}\" (printf \"%160000s\" \"\") }}{{ end }}ok";
+    /* Worth some 24 million steps, and quickly done. */
+    const char *heavy = "{{ if match \"a.{300}\" (printf \"%320000s\" \"\") }}{{ end }}ok";
     const char *const texts[] = { LOOP, heavy, heavy, LOOP, PLAIN };
     turns_give((struct rule_world){ 0 }, true, texts, "kkeek");
     turns_give((struct rule_world){ 0 }, false, texts, "kkkkk");
@@ -138,7 +138,7 @@ static void templates_that_are_cut_short_make_no_other_alert(void **state)
 static void a_query_of_a_template_counts_as_many_steps(void **state)
 {
     (void)state;
-    const char *heavy = "{{ if match \"a.{300}\" (printf \"%160000s\" \"\") }}{{ end }}ok";
+    const char *heavy = "{{ if match \"a.{300}\" (printf \"%320000s\" \"\") }}{{ end }}ok";
     const char *const texts[] = { heavy, heavy, "{{ range 3 }}{{ $r := query \"1\" }}{{ end }}ok",
                                   "{{ range 5 }}{{ $r := query \"1\" }}{{ end }}ok" };
     turns_give((struct rule_world){ 0 }, true, texts, "keke");
