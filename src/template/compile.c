@@ -756,7 +756,7 @@ static bool compile_else(struct compiler *c)
     if (block->in_else)
         return syntax_error(c, "expected end; found {{else}}");
     close_branch(c, block);
-    emit_jump(c, OP_JUMP, span_from(c, c->action_start), &block->to_end);
+    emit_jump(c, OP_JUMP, span_from(c, c->at - strlen("else")), &block->to_end);
     resolve_jumps(c, &block->to_else);
 
     /* The variables of the previous branch can still be named, but that branch has not run. */
@@ -798,7 +798,7 @@ static bool compile_loop_exit(struct compiler *c, struct str keyword)
         return syntax_error(c, "{{%.*s}} outside {{range}}", STR_ARG(keyword));
     struct block *loop = &c->blocks[c->scope.loop - 1];
     jump_list *list = str_eq(keyword, STR("break")) ? &loop->to_end : &loop->to_next_element;
-    emit_jump(c, OP_JUMP, span_from(c, c->action_start), list);
+    emit_jump(c, OP_JUMP, span_from(c, c->at - keyword.n), list);
     return true;
 }
 

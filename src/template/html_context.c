@@ -377,6 +377,14 @@ static void reset(struct html_context *c, enum html_state markup, enum html_stat
                                 .element = c->element };
 }
 
+bool html_context_outline(const struct html_context *context, struct html_context *outline)
+{
+    *outline = *context;
+    reset(outline, context->markup,
+          context->markup == MARKUP_EMBEDDED ? elements[context->element].content : CONTENT_PLAIN);
+    return context->markup != MARKUP_TAG_NAME && context->element != ELEMENT_SCRIPT;
+}
+
 static uint8_t find_element(struct str start_tag)
 {
     for (uint8_t i = 0; i < ARRAY_LEN(elements); i++)

@@ -8,14 +8,15 @@
  *
  * The encodings are those of Go's html/template, so the output is the same. Go derives the context
  * from the template before it runs, and rejects a template whose branches disagree about it. Here
- * the context follows the branches that were taken, so it is never ambiguous.
+ * the context follows the branches that were taken, so it is never ambiguous. A separate check,
+ * html_branches.c, rejects the templates whose branches clearly disagree about the markup.
  *
  * html_context.c is the tokenizer, html_encode.c has the encodings, and html_writer.c combines
  * them. The tests are the html*.scn files in tests/unit/template. */
 #ifndef TOCSIN_TEMPLATE_HTML_INT_H
 #define TOCSIN_TEMPLATE_HTML_INT_H
 
-#include "template/func_int.h"
+#include "template/program_int.h"
 
 /* ---- The tokenizer ---- */
 
@@ -83,6 +84,17 @@ _Static_assert(sizeof(struct html_context) == 64, "html_context has padding");
 #define HTML_CONTEXT_START                                                                         \
     ((struct html_context){ .markup = MARKUP_TEXT, .content = CONTENT_PLAIN })
 
+/* Returns true if a value in this context would be a part of a tag name or an attribute name. */
+static inline bool html_in_name(const struct html_context *c)
+{
+    return c->markup == MARKUP_TAG_NAME || c->markup == MARKUP_BEFORE_NAME ||
+           c->markup == MARKUP_NAME || c->markup == MARKUP_AFTER_NAME;
+}
+
+/* Sets *outline to the markup state and the element of a context, which decide how the markup
+ * continues. Returns false in a tag name and in a script element, where they are not sufficient. */
+bool html_context_outline(const struct html_context *context, struct html_context *outline);
+
 /* Advances *context over literal text and appends the text to out. Comments are removed, and a <
  * that does not start a tag is escaped. A token that is cut off by the end of text is not continued
  * by the next call, except for names.
@@ -136,11 +148,29 @@ void html_encode_css_value(struct buf *out, struct str s);
 /* Writes s in lower case if it is the name of a harmless attribute, and HTML_REJECTED otherwise. */
 void html_encode_name(struct buf *out, struct str s);
 
+/* ---- The check of branches ---- */
+
+#define HTML_BYTES_PER_STEP 16 /* The cost of tokenizing or encoding text. */
+
+/* Two paths through a template that join in different parts of the markup. */
+struct html_conflict {
+    const struct span *span;    /* The action where the first one jumps. NULL for no conflict. */
+    const char *first, *second; /* Static descriptions of the two parts. */
+};
+
+/* Sets *conflict to the first conflict in a template that starts in the context `start`, which is
+ * a result of html_context_outline(). The work is linear in the size of the template and counts as
+ * steps of the rendering. Fails only as vm_check_steps() does. */
+MUST_CHECK bool html_check_branches(struct tval_call *call, const struct definition *definition,
+                                    const struct html_context *start,
+                                    struct html_conflict *conflict, struct err *err);
+
 /* ---- The writer ---- */
 
-/* Remembers the results of html_scan(), so that literal text is not tokenized in every rendering.
- * Texts are identified by their address: free the cache before any text that it has seen. A cache
- * belongs to one thread. html_cache_free() accepts NULL. */
+/* Remembers the results of html_scan() and html_check_branches(), so that literal text is not
+ * tokenized in every rendering. Texts and definitions are identified by their address: free the
+ * cache before any that it has seen. A cache belongs to one thread. html_cache_free() accepts
+ * NULL. */
 struct html_cache *html_cache_new(void);
 void html_cache_free(struct html_cache *cache);
 
@@ -161,6 +191,11 @@ enum html_request { HTML_REQUEST_NONE, HTML_REQUEST_HTML, HTML_REQUEST_URLQUERY 
  * back to its original length. The caller checks out->overflow. */
 void html_writer_init(struct html_writer *w, struct html_cache *cache, struct tval_call *call,
                       struct buf *out);
+
+/* Checks the branches of a template that starts in the current context. For a conflict, fails with
+ * ERR_INVALID and sets *culprit to its source text. Also fails as vm_check_steps() does. */
+MUST_CHECK bool html_writer_enter(struct html_writer *w, const struct definition *definition,
+                                  const struct span **culprit, struct err *err);
 
 /* Writes literal text of a template. */
 MUST_CHECK bool html_write_text(struct html_writer *w, struct str text, struct err *err);

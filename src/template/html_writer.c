@@ -15,7 +15,6 @@
 
 #define CACHE_BYTES_MAX    (8 * 1024 * 1024) /* The cache is emptied when it exceeds this. */
 #define CACHE_CONTEXTS_MAX 8 /* Per text. In other contexts it is scanned again. */
-#define BYTES_PER_STEP     16
 
 /* The result of html_scan() for one text in one context. */
 struct scan_result {
@@ -24,7 +23,15 @@ struct scan_result {
     struct scan_result *next; /* For the same text. */
 };
 
+/* The result of html_check_branches() for one definition in one outline of a context. */
+struct check_result {
+    struct html_context start;
+    struct html_conflict conflict;
+    struct check_result *next; /* For the same definition. There are few different outlines. */
+};
+
 struct html_cache {
+    struct map64 checks;  /* By the address of the definition. */
     struct map64 results; /* By the address of the text. */
     struct arena arena;
 };
@@ -40,17 +47,24 @@ void html_cache_free(struct html_cache *cache)
 {
     if (!cache)
         return;
+    map64_deinit(&cache->checks);
     map64_deinit(&cache->results);
     arena_deinit(&cache->arena);
     mem_free(cache);
 }
 
-static void cache_add(struct html_cache *cache, struct str text, struct scan_result result)
+static void cache_make_room(struct html_cache *cache)
 {
     if (cache->arena.used_bytes > CACHE_BYTES_MAX) {
+        map64_reset(&cache->checks);
         map64_reset(&cache->results);
         arena_reset(&cache->arena);
     }
+}
+
+static void cache_add(struct html_cache *cache, struct str text, struct scan_result result)
+{
+    cache_make_room(cache);
 
     struct scan_result *entry = ARENA_NEW(&cache->arena, struct scan_result);
     *entry = result;
@@ -75,7 +89,38 @@ static bool discard(struct html_writer *w)
  * rejected value produces almost no output. */
 static void count_steps(struct html_writer *w, size_t bytes)
 {
-    call_state(w->call)->steps += bytes / BYTES_PER_STEP;
+    call_state(w->call)->steps += bytes / HTML_BYTES_PER_STEP;
+}
+
+/* ---- Templates ---- */
+
+bool html_writer_enter(struct html_writer *w, const struct definition *definition,
+                       const struct span **culprit, struct err *err)
+{
+    struct html_context start;
+    if (!html_context_outline(&w->context, &start))
+        return true;
+
+    struct check_result *known = map64_get(&w->cache->checks, (uintptr_t)definition);
+    while (known && memcmp(&known->start, &start, sizeof start) != 0)
+        known = known->next;
+
+    if (!known) {
+        struct html_conflict conflict;
+        if (!html_check_branches(w->call, definition, &start, &conflict, err))
+            return false;
+        cache_make_room(w->cache);
+        known = ARENA_NEW(&w->cache->arena, struct check_result);
+        *known = (struct check_result){ .start = start, .conflict = conflict };
+        known->next = map64_put(&w->cache->checks, (uintptr_t)definition, known);
+    }
+    if (!known->conflict.span)
+        return true;
+
+    *culprit = known->conflict.span;
+    err_set(err, ERR_INVALID, "branches end in different contexts: %s and %s",
+            known->conflict.first, known->conflict.second);
+    return discard(w);
 }
 
 /* ---- Literal text ---- */
@@ -109,12 +154,6 @@ bool html_write_text(struct html_writer *w, struct str text, struct err *err)
 /* ---- Values ---- */
 
 #define ENCODE_TEXT (ENCODE_DELIMITERS | ENCODE_AMPERSAND | ENCODE_PLUS)
-
-static bool in_name(const struct html_context *c)
-{
-    return c->markup == MARKUP_TAG_NAME || c->markup == MARKUP_BEFORE_NAME ||
-           c->markup == MARKUP_NAME || c->markup == MARKUP_AFTER_NAME;
-}
 
 static bool in_attribute_value(const struct html_context *c)
 {
@@ -203,7 +242,7 @@ static bool write_encoded(struct html_writer *w, const struct tval *v, struct st
     struct html_context *c = &w->context;
 
     /* A name decides the context of what follows, so the tokenizer has to see it. */
-    if (in_name(c)) {
+    if (html_in_name(c)) {
         html_encode_name(scratch, text);
         return html_scan(c, buf_view(scratch), w->out, err);
     }
@@ -261,7 +300,7 @@ bool html_write_value(struct html_writer *w, const struct tval *v, enum html_req
     /* Where the html function is a sufficient second step, it replaces that step. */
     unsigned groups = ENCODE_TEXT;
     struct tval escaped;
-    if (request == HTML_REQUEST_HTML && c->markup != MARKUP_EMBEDDED && !in_name(c)) {
+    if (request == HTML_REQUEST_HTML && c->markup != MARKUP_EMBEDDED && !html_in_name(c)) {
         groups = ENCODE_DELIMITERS | ENCODE_AMPERSAND;
     } else if (request != HTML_REQUEST_NONE) {
         if (!apply_request(w, v->v.s, request, &escaped, err))

@@ -47,8 +47,7 @@ struct machine {
 
 /* ---- Limits ---- */
 
-/* Enforces the step limit, reports progress to the hook and schedules the next check. */
-static bool check_steps(struct render_state *s, struct err *err)
+bool vm_check_steps(struct render_state *s, struct err *err)
 {
     if (s->steps > s->steps_max)
         return err_set(err, ERR_LIMIT, "the template takes too many steps");
@@ -348,7 +347,15 @@ static inline bool enter(struct machine *m, const struct definition *definition,
 
     m->definition = definition;
     m->frame = frame;
-    return true;
+    if (!m->html)
+        return true;
+
+    /* An error from here on belongs to the new template. */
+    const struct span *culprit = &definition->program->code[definition->entry].span;
+    if (html_writer_enter(m->html, definition, &culprit, m->err))
+        return true;
+    m->culprit = culprit;
+    return false;
 }
 
 static const struct definition *find_template(const struct linked_text *text, struct str name)
@@ -389,7 +396,7 @@ static bool execute(struct machine *m)
 
     do {
         in = next++;
-        if (UNLIKELY(++state->steps >= state->steps_next_check) && !check_steps(state, m->err))
+        if (UNLIKELY(++state->steps >= state->steps_next_check) && !vm_check_steps(state, m->err))
             break;
 
         switch (in->op) {
@@ -524,9 +531,9 @@ bool vm_run(struct render_state *state, const struct linked_text *text, struct b
         m.html = &html;
     }
 
-    if (!enter(&m, text->main, 0, &state->run->data))
-        return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
-    if (!execute(&m)) {
+    if (!enter(&m, text->main, 0, &state->run->data) || !execute(&m)) {
+        if (!m.culprit)
+            return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
         add_position(&m);
         return false;
     }

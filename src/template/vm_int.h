@@ -51,6 +51,10 @@ struct linked_text {
 MUST_CHECK bool vm_run(struct render_state *state, const struct linked_text *text, struct buf *out,
                        struct err *err);
 
+/* Enforces the step limit, reports progress to hooks->spend and schedules the machine's next check.
+ * Fails with ERR_LIMIT or with the error of the hook. */
+MUST_CHECK bool vm_check_steps(struct render_state *state, struct err *err);
+
 /* Compiles text, or finds it in the renderer's cache, and passes it to vm_run(). A template
  * function may call this while the machine is running. */
 MUST_CHECK bool render_source(struct render_state *state, struct str text, struct buf *out,

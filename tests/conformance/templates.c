@@ -74,11 +74,6 @@ static void run_case(const json_t *value, size_t line, void *arg)
         bool ok = html ? template_render_html(f->renderer, &run, text, &out, &err)
                        : template_render_text(f->renderer, &run, text, &out, &err);
         struct str error = shared_get_str(value, "error");
-        /* A documented difference: only the branch that is taken has to be valid HTML. */
-        if (html && str_eq(text, STR("{{ if true }}<p>{{ else }}<a href=\"{{ end }}x"))) {
-            want_ok = true;
-            want = STR("<p>x");
-        }
         if (ok != want_ok)
             shared_fail(what.p, "%s: %s", ok ? "rendered" : "failed", ok ? out.p : err.text);
         else if (ok && str_eq(text, STR("{{ template \"email.default.html\" . }}")))

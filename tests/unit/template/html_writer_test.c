@@ -63,7 +63,8 @@ static void malformed_html_fails_without_output(void **state)
 {
     (void)state;
     static const struct rendering rows[] = {
-        { "x{{ if false }}<p>{{ else }}<a href=\"{{ end }}", NULL, "ends in a non-text context" },
+        { "x{{ 1 }}<a href=\"", NULL, "ends in a non-text context" },
+        { "{{ define `t` }}{{ if 0 }}<a{{ end }}{{ end }}x{{ template `t` }}", NULL, "different contexts" },
         { "x{{ 1 }}<a b\"c>", NULL, "unexpected character in an HTML tag" },
         { "x<script>/[{{ 1 }}]/</script>", NULL, "cannot be escaped" },
     };
@@ -131,6 +132,37 @@ static void text_without_output_counts_as_steps(void **state)
     buf_deinit(&text);
 }
 
+static void branches_are_checked_once_and_within_the_step_limit(void **state)
+{
+    (void)state;
+    struct template_set *set = template_set_new(TEMPLATE_ALERTMANAGER);
+    struct template_renderer *renderer = template_renderer_new(set);
+    struct buf text = { 0 }, out = { 0 };
+    struct err err = { 0 };
+    const struct template_run limited = { .steps_max = 100 };
+
+    /* Only the check reads the long text. An interrupted check leaves no result in the cache. */
+    buf_printf(&text, "{{ if false }}%010000d{{ end }}", 0);
+    for (int i = 0; i < 2; i++) {
+        assert_false(template_render_html(renderer, &limited, buf_view(&text), &out, &err));
+        assert_int_equal(err.code, ERR_LIMIT);
+    }
+    assert_true(template_render_html(renderer, &run, buf_view(&text), &out, &err));
+    assert_true(template_render_html(renderer, &limited, buf_view(&text), &out, &err));
+
+    /* A conflict is remembered too. */
+    buf_c(&text, "{{ if false }}<a{{ end }}");
+    for (int i = 0; i < 2; i++) {
+        assert_false(template_render_html(renderer, i ? &limited : &run, buf_view(&text), &out, &err));
+        assert_int_equal(err.code, ERR_INVALID);
+    }
+
+    buf_deinit(&text);
+    buf_deinit(&out);
+    template_renderer_free(renderer);
+    template_set_release(set);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -142,6 +174,7 @@ int main(void)
         cmocka_unit_test(predefined_escapers_come_last_without_doubling),
         cmocka_unit_test(repeated_text_is_edited_for_each_context),
         cmocka_unit_test(text_without_output_counts_as_steps),
+        cmocka_unit_test(branches_are_checked_once_and_within_the_step_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
