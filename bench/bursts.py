@@ -109,7 +109,7 @@ def lag(before, after, loop, part=0.99):
 
 def suspicions(node):
     with open(node.log.name, encoding="utf-8", errors="replace") as f:
-        return sum("Suspect " in line for line in f)
+        return sum("Probe of peer " in line for line in f)
 
 
 def post(cluster, names, ends):

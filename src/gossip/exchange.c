@@ -389,7 +389,7 @@ void exchange_opened(struct gossip *g, uint64_t id)
         break;
     case STREAM_PING:
         ASSERT(g->probe.stream == id); /* the stream ends with the probe */
-        write_plain(g, s, probe_ping_message(g, node_name(g->probe.node), (uint32_t)s->tag));
+        write_plain(g, s, ping_encode(g, node_name(g->probe.node), (uint32_t)s->tag));
         break;
     case STREAM_USER: {
         struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);

@@ -42,12 +42,6 @@ static bool config_check(const struct gossip_config *c, struct err *err)
     return true;
 }
 
-static void queue_finished(void *arg, struct queue_item *item)
-{
-    if (item->notify)
-        leave_done(arg);
-}
-
 struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats, struct err *err)
 {
     if (!config_check(config, err))
@@ -67,8 +61,6 @@ struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stat
     g->hash_seed = rng_u64(&g->rng);
     size_t half = config->peers_configured / 2;
     g->gossip_nodes = half <= 3 ? 3 : half > GOSSIP_DIRECT_MEMBERS ? GOSSIP_DIRECT_MEMBERS : (unsigned)half;
-    g->membership.finished = queue_finished;
-    g->membership.arg = g;
     g->next_stream = 1;
     gauge_set(&stats->enabled, 1);
     if (stats->peer_info)
@@ -80,11 +72,10 @@ void gossip_free(struct gossip *g)
 {
     if (!g)
         return;
-    g->membership.finished = NULL;
     timer_heap_deinit(&g->timers); /* before what the timers are part of */
     exchange_deinit(g);
-    probe_deinit(g);
-    members_deinit(g);
+    ping_deinit(g);
+    nodes_deinit(g);
     strangers_deinit(g);
     spread_deinit(g);
     packet_scratch_deinit(&g->scratch);
@@ -172,7 +163,7 @@ static void take_event(struct gossip *g, const struct gossip_event *ev)
 }
 
 #ifdef TOCSIN_ASSERT_SLOW
-/* Structures agree with each other: M1, M2, M3, B1. */
+/* Checks the invariants of the node table, the membership state and the probe. */
 static bool consistent(const struct gossip *g)
 {
     size_t members = 0;
@@ -204,8 +195,10 @@ void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev, s
         struct gtimer *timer = container_of(t, struct gtimer, entry);
         timer->fire(g, timer);
     }
-    if (g->started)
+    if (g->started) {
+        members_poll_leave(g);
         spread_arm(g);
+    }
     ASSERT_SLOW(consistent(g));
     g->out = NULL;
 }

@@ -14,7 +14,7 @@
  *
  * Ownership: gossip_new copies its configuration; event bytes are borrowed for the call; effect bytes are valid until
  * the next gossip_step() or gossip_out_reset(). Thread: the mesh thread. Times: monotonic ms.
- * Upstream: memberlist state.go, net.go, queue.go, suspicion.go, awareness.go; alertmanager cluster/delegate.go. */
+ * Membership follows SWIM and Lifeguard; see members.c and probe.c. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_H
 #define TOCSIN_GOSSIP_GOSSIP_H
 

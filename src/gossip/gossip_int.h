@@ -1,7 +1,8 @@
 /* The inside of the mesh, shared by this folder's files.
  *
- *   gossip.c   life cycle, events, timers          members.c  alive, suspect, dead, refute, suspicion, reaping
- *   probe.c    probe, relay, acks                   spread.c   gossip tick, sending at once, packets
+ *   gossip.c   life cycle, events, timers          members.c  membership state machine
+ *   nodes.c    node table                           probe.c    failure detector
+ *   ping.c     responses to pings, indirect pings   spread.c   gossip tick, sending at once, packets
  *   exchange.c streams: push/pull, pings, user      outbox.c   messages by TCP, one member's after another
  *   strangers.c new names that have to answer before they are members
  *
@@ -25,12 +26,7 @@
 #include <stdio.h>
 
 #define RETRANSMIT_MULT   4
-#define SUSPICION_MULT    4
-#define SUSPICION_MAX_MULT 6
-#define INDIRECT_CHECKS   3
-#define HEALTH_MAX        7
 #define GOSSIP_TO_DEAD_MS 30000
-#define LEAVE_MS          10000
 #define PUSH_PULL_SCALE   32 /* nodes, above which push/pulls become rarer */
 
 struct gtimer {
@@ -55,13 +51,17 @@ static inline bool ration_take(mono_ms *full_at, mono_ms now, int64_t every_ms, 
 
 /* ---- nodes ------------------------------------------------------------------------------------------------------- */
 
+/* A suspicion is as short as it can be once this many further nodes have reported it. */
+#define SUSPICION_CONFIRMATIONS 2
+
+/* The suspicion of a node. It began at node->changed. */
 struct suspicion {
-    struct gtimer timer;
+    struct gtimer timer; /* declares the node dead */
     struct node *node;
-    mono_ms start;
-    int64_t min_ms, max_ms;
-    unsigned k, n;        /* confirmations expected, had */
-    uint64_t from[SUSPICION_MULT]; /* n + 1 hashes of the accusers' names: the first one is no confirmation */
+    int64_t shortest_ms;
+    unsigned confirmations_wanted; /* 0 in a cluster that is too small to confirm */
+    unsigned reporters_count;
+    uint64_t reporters[1 + SUSPICION_CONFIRMATIONS]; /* hashes of their names */
 };
 
 /* A member that is said to have left, and then to live elsewhere, while its old address is asked (strangers.c). */
@@ -97,7 +97,7 @@ struct node {
     uint16_t meta_bytes;
     uint32_t incarnation;
     uint32_t at; /* in g->nodes */
-    char *meta;  /* own memory, or g->meta when it is the same */
+    char *meta;  /* owned, unless it is shared with g->self */
     mono_ms changed; /* when the state became what it is */
     struct node_extra *extra;
     char name[];
@@ -119,30 +119,32 @@ static inline bool node_is_member(const struct node *n)
     return n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT;
 }
 
+/* The versions of the membership protocol that introduced optional features. */
+enum protocol_feature { PROTOCOL_TCP_PING = 3, PROTOCOL_NACK = 4, PROTOCOL_CRC = 5 };
+static inline bool node_supports(const struct node *n, enum protocol_feature feature)
+{
+    return n->vsn[1] >= feature;
+}
+
 /* ---- probe ------------------------------------------------------------------------------------------------------- */
 
-enum probe_phase { PROBE_IDLE, PROBE_DIRECT, PROBE_INDIRECT };
+/* probe.c has the state diagram. */
+enum probe_phase { PROBE_IDLE, PROBE_DIRECT, PROBE_INDIRECT, PROBE_TCP_ONLY, PROBE_PHASES };
 
 struct probe {
-    enum probe_phase phase;
-    struct gtimer timer; /* of the phase */
     struct gtimer tick;
-    bool tick_missed;
-    bool health_kept; /* the write failed: success leaves the health as it is */
-    size_t index;     /* next in the node list */
-    struct node *node;
-    uint32_t seq;
-    mono_ms sent, deadline;
-    unsigned nacks_expected, nacks;
-    uint64_t stream; /* of the TCP ping; 0: none */
-    bool tcp_acked;
-};
+    bool tick_deferred; /* a tick fell due during the current probe */
+    size_t cursor;      /* index in g->nodes of the next candidate */
 
-struct relay { /* an indirect ping that we make for another */
-    struct gtimer timer;
-    uint32_t seq, their_seq;
-    bool nack, piggyback;
-    struct gossip_addr to;
+    /* The current probe. */
+    enum probe_phase phase;
+    struct gtimer timer; /* ends the phase */
+    struct node *node;   /* the target; NULL exactly in PROBE_IDLE */
+    uint32_t seq;
+    mono_ms started, deadline;
+    int nacks_requested, nacks_received;
+    bool send_failed; /* the socket rejected the direct ping */
+    uint64_t stream;  /* of the TCP ping while it is open, otherwise 0 */
 };
 
 /* ---- strangers --------------------------------------------------------------------------------------------------- */
@@ -247,7 +249,7 @@ struct gossip {
     size_t streams_accepted, push_pulls, user_streams, stream_bytes;
     size_t blob_bytes;
 
-    bool started, leaving, left;
+    bool started;
     bool state_warned;
     unsigned replies; /* to the packet in hand */
     unsigned logs;    /* lines of the step */
@@ -273,42 +275,75 @@ struct str effect_bytes(struct gossip *g, struct str s); /* a copy that lives as
 struct str effect_sealed(struct gossip *g);              /* the same of g->sealed, which is emptied */
 void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
-/* members.c */
+/* nodes.c */
+/* Returns the record with this name, in any state, or NULL. */
 struct node *node_find(const struct gossip *g, struct str name);
-struct node *node_by_addr(const struct gossip *g, struct gossip_addr addr); /* a member that lives there; walks */
+/* Returns a member with this address, or NULL. Takes linear time. */
+struct node *node_by_addr(const struct gossip *g, struct gossip_addr addr);
+/* Returns n->extra, which is allocated on first use. */
 struct node_extra *node_extra(struct node *n);
+/* Adds a record for a new name at a random position. It is GOSSIP_GONE until its first transition. */
+struct node *node_add(struct gossip *g, struct str name);
+/* Stores a copy of the node's metadata and derives n->tocsin from it. */
+void node_set_meta(struct gossip *g, struct node *n, struct str meta);
+/* Stores up to k distinct random nodes that pass the filter in `picked`, and returns their number. */
+typedef bool node_filter(const struct gossip *g, const struct node *n, const void *arg);
+size_t members_pick(struct gossip *g, size_t k, node_filter *accept, const void *arg, struct node **picked);
+/* Puts g->nodes into a new random order. */
+void nodes_shuffle(struct gossip *g);
+/* Frees the records of nodes that failed or left over GOSSIP_TO_DEAD_MS ago. No probe may be running. */
+void nodes_expire(struct gossip *g);
+void nodes_deinit(struct gossip *g);
+
+/* members.c */
+/* Creates and announces the local node. */
 void members_start(struct gossip *g);
+/* Apply a membership message. A malformed or outdated message is ignored. */
 void members_alive(struct gossip *g, const struct msg_alive *m);
 void members_suspect(struct gossip *g, const struct msg_accuse *m);
 void members_dead(struct gossip *g, const struct msg_accuse *m);
-void members_refused(struct gossip *g, struct gossip_addr addr); /* nobody listens there */
-void members_leave(struct gossip *g);
+/* Records that a connection to addr was refused, which means that the process there has exited. */
+void members_refused(struct gossip *g, struct gossip_addr addr);
+/* Appends the node list of a push/pull, which has g->nodes_count entries. */
+void members_encode(const struct gossip *g, struct buf *out);
+/* Returns whether every live node, known or in the list, understands the protocol versions that all nodes use. If not, *why is a
+ * static text and the list must not be merged. */
+bool members_compatible(const struct gossip *g, struct str nodes, const char **why);
+/* Applies each entry of a peer's node list. */
 void members_merge(struct gossip *g, struct str nodes);
-bool members_compatible(struct gossip *g, struct str nodes, const char **why);
-void members_reap(struct gossip *g);
-void members_shuffle(struct gossip *g);
-void members_encode(struct gossip *g, struct buf *out); /* node maps of a push/pull */
-void members_deinit(struct gossip *g);
-/* Up to k random nodes that `accept` takes; returns how many. */
-size_t members_pick(struct gossip *g, size_t k, bool (*accept)(const struct gossip *g, const struct node *n, const void *arg),
-                    const void *arg, struct node **picked);
-uint32_t transmit_limit(unsigned mult, size_t nodes);
-void health_add(struct gossip *g, int delta);
-void leave_done(struct gossip *g);
+/* Announces that the local node leaves. Further calls have no effect. */
+void members_leave(struct gossip *g);
+/* Adds GOSSIP_LEFT once that announcement is fully transmitted or no member remains. Called after each step. */
+void members_poll_leave(struct gossip *g);
+/* Returns the duration of a fully confirmed suspicion in a table of `nodes` records. */
 int64_t suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms);
-int64_t suspicion_remaining_ms(unsigned n, unsigned k, int64_t elapsed_ms, int64_t min_ms, int64_t max_ms);
+/* Returns the duration of a suspicion, from its beginning, that has some of the wanted confirmations. */
+int64_t suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted);
 
 /* probe.c */
 void probe_start(struct gossip *g);
-struct str probe_ping_message(struct gossip *g, struct str node, uint32_t seq); /* ours, in g->message */
-void probe_ping(struct gossip *g, const struct msg_ping *m);
-void probe_indirect_ping(struct gossip *g, const struct msg_indirect_ping *m);
-void probe_ack(struct gossip *g, const struct msg_ack *m);
-void probe_nack(struct gossip *g, const struct msg_nack *m);
-void probe_tcp_result(struct gossip *g, uint64_t stream, bool acked);
+/* Pass an event to the current probe. An event that does not belong to it is ignored. */
+void probe_ack(struct gossip *g, uint32_t seq);
+void probe_nack(struct gossip *g, uint32_t seq);
 void probe_packet_failed(struct gossip *g, struct gossip_addr to);
-uint32_t probe_stranger(struct gossip *g, struct str name, struct gossip_addr to); /* returns what its ack will have */
-void probe_deinit(struct gossip *g);
+/* Reports the end of the current probe's TCP ping. The caller frees the stream. */
+void probe_tcp_result(struct gossip *g, uint64_t stream, bool acked);
+/* Changes the local health score, within its range of 0 (healthy) to 7. */
+void health_add(struct gossip *g, int delta);
+
+/* ping.c */
+/* Returns the sequence number for a new ping. It is never 0. */
+uint32_t ping_next_seq(struct gossip *g);
+/* Encodes a ping from the local node to the node `name` into g->message, and returns a view of it. */
+struct str ping_encode(struct gossip *g, struct str name, uint32_t seq);
+/* Pings an unverified address and returns the sequence number, which is random so that only a host that receives the ping can
+ * respond. The ack is passed to strangers_ack(). */
+uint32_t ping_challenge(struct gossip *g, struct str name, struct gossip_addr to);
+/* Handle a message of the packet from g->packet_from. */
+void ping_received(struct gossip *g, const struct msg_ping *m);
+void ping_indirect_received(struct gossip *g, const struct msg_indirect_ping *m);
+void ping_ack_received(struct gossip *g, uint32_t seq);
+void ping_deinit(struct gossip *g);
 
 /* strangers.c */
 void strangers_start(struct gossip *g);
@@ -322,6 +357,8 @@ void strangers_deinit(struct gossip *g);
 
 /* spread.c */
 void spread_start(struct gossip *g);
+/* Returns how often a message is transmitted in a cluster of `nodes`: mult * ceil(log10(nodes + 1)). */
+uint32_t transmit_limit(unsigned mult, size_t nodes);
 void spread_packet(struct gossip *g, struct gossip_addr from, struct str datagram);
 /* A message by packet, with what the queues have piggybacked if there is room. */
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback);

@@ -1,429 +1,445 @@
-/* Who is a member (memberlist state.go). Every rule about a node's record is here, and only here.
+/* The membership state machine: how reports about a node change the local record of that node.
  *
- *                 alive(inc > known)                     alive(inc > known)
- *        +------------------------------------+   +--------------------------+
- *        v                                    |   v                          |
- *      ALIVE --suspect(inc >= known)--> SUSPECT / ALIVE/SUSPECT --dead--> DEAD or GONE --30 s, at a wrap--> reaped
- *                                        |  timer: dead by us                 (GONE: it said so itself)
- *                                        +---------------------> DEAD
+ * The protocol is SWIM (Das, Gupta and Motivala, 2002) with the suspicion timeouts of Lifeguard
+ * (Dadgar, Phillips and Currey, 2018), in the variant that Alertmanager peers use.
  *
- * M1  nodes[n->at] == n for every node, and by_name finds it. self is always in the list.
- * M2  members_count is the number of nodes that are ALIVE or SUSPECT.
- * M3  A suspicion timer runs only while the state is SUSPECT, and every SUSPECT node has one.
- * M4  No record is stored, and so none is passed on, whose Vsn is not six bytes that agree with ours, whose address is
- *     not 4 or 16 bytes, or whose name or Meta is too long: what crashes or poisons others stops here.
- * M6  Incarnations grow by one for each refutation. A message that is further ahead of what is known than GOSSIP_INCARNATIONS_MAX
- *     is forged: after 2^32 - 1 nothing that the node says of itself would ever be newer.
- * M5  At most GOSSIP_NODES_MAX nodes. A full list takes no strangers until something is reaped. */
+ *                        suspect              timeout, dead
+ *     (unknown) --> ALIVE ------> SUSPECT -------------------> DEAD ---+
+ *                     |              |                                 +--> (expired after 30 s)
+ *                     +--------------+----- left -----------> GONE ---+
+ *
+ * A dead report also takes ALIVE directly to DEAD. An alive report with a higher incarnation number
+ * takes every state back to ALIVE. Only a node itself increases its incarnation number, which it
+ * does to refute a report about itself.
+ *
+ * Every input is first converted to a struct report, whether it is a gossip message, an entry of a
+ * push/pull, a failed probe or an expired suspicion. apply() looks the report up in the table
+ * `rules`. If the report is accepted, transition() updates the record and derives all effects from
+ * the old and the new state. These invariants hold between steps:
+ *
+ * - g->members_count is the number of ALIVE and SUSPECT records.
+ * - A record has a struct suspicion exactly while it is SUSPECT.
+ * - The local record is ALIVE until members_leave(), and GONE from then on. */
 #include "gossip/gossip_int.h"
 
 #include "base/utf8.h"
 
 #include <math.h>
 
-struct node *node_find(const struct gossip *g, struct str name)
+/* The shortest suspicion in a cluster of up to ten nodes lasts this many probe intervals. */
+#define SUSPICION_INTERVALS 4
+/* A suspicion without confirmations lasts this many times as long as a fully confirmed one. */
+#define SUSPICION_UNCONFIRMED_FACTOR 6
+/* The longest time that a node waits for its leave message to be transmitted. */
+#define LEAVE_TIMEOUT_MS 10000
+
+/* A statement that a node was in a state at an incarnation. The strings are borrowed. */
+struct report {
+    enum gossip_state state;
+    struct str name;
+    uint32_t incarnation;
+    struct str reporter; /* not for GOSSIP_ALIVE */
+
+    /* Only for GOSSIP_ALIVE. */
+    struct gossip_addr addr;
+    struct str meta;
+    const uint8_t *vsn; /* VSN_BYTES */
+};
+
+static void apply(struct gossip *g, const struct report *r);
+
+/* Returns an alive report as a message that points into the report. */
+static struct msg_alive alive_message(const struct report *r)
 {
-    return map_get(&g->by_name, name);
+    return (struct msg_alive){ .node = r->name,
+                               .incarnation = r->incarnation,
+                               .addr = str_of((const char *)r->addr.ip, r->addr.ip_bytes),
+                               .port = r->addr.port,
+                               .meta = r->meta,
+                               .vsn = str_of((const char *)r->vsn, VSN_BYTES) };
 }
 
-struct node *node_by_addr(const struct gossip *g, struct gossip_addr addr)
+/* Queues the report for dissemination, in place of any earlier report about the node. */
+static void broadcast(struct gossip *g, const struct report *r)
 {
-    for (size_t i = 0; i < g->nodes_count; i++)
-        if (node_is_member(g->nodes[i]) && gossip_addr_eq(g->nodes[i]->addr, addr))
-            return g->nodes[i];
-    return NULL;
+    if (r->state == GOSSIP_ALIVE) {
+        struct msg_alive m = alive_message(r);
+        msg_alive_encode(new_message(g), &m);
+    } else {
+        struct msg_accuse m = { .node = r->name,
+                                .from = r->reporter,
+                                .incarnation = r->incarnation };
+        msg_accuse_encode(new_message(g), r->state == GOSSIP_SUSPECT ? MSG_SUSPECT : MSG_DEAD, &m);
+    }
+    queue_put(&g->membership, r->name, buf_view(&g->message));
 }
 
-struct node_extra *node_extra(struct node *n)
+/* ---- suspicion ---- */
+
+int64_t suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms)
 {
-    if (!n->extra)
-        n->extra = MEM_NEW(struct node_extra);
-    return n->extra;
+    /* Alertmanager truncates the logarithm to three decimals. */
+    int64_t thousandths = nodes <= 10 ? 1000 : (int64_t)(1000 * log10((double)nodes));
+    return SUSPICION_INTERVALS * probe_interval_ms * thousandths / 1000;
 }
 
-static void swap_nodes(struct gossip *g, size_t a, size_t b)
+int64_t suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted)
 {
-    ASSERT(g->nodes[a]->at == a && g->nodes[b]->at == b); /* M1 */
-    struct node *t = g->nodes[a];
-    g->nodes[a] = g->nodes[b];
-    g->nodes[b] = t;
-    g->nodes[a]->at = (uint32_t)a;
-    g->nodes[b]->at = (uint32_t)b;
+    if (confirmations >= wanted)
+        return shortest_ms;
+
+    /* This is the formula of Lifeguard's "local health aware suspicion". */
+    double longest_ms = (double)shortest_ms * SUSPICION_UNCONFIRMED_FACTOR;
+    double progress = log(confirmations + 1) / log(wanted + 1);
+    return (int64_t)(longest_ms - (longest_ms - (double)shortest_ms) * progress);
 }
 
-void members_shuffle(struct gossip *g)
+static void suspicion_expired(struct gossip *g, struct gtimer *t)
 {
-    for (size_t i = g->nodes_count; i > 1; i--)
-        swap_nodes(g, i - 1, rng_below(&g->rng, i));
+    const struct suspicion *s = container_of(t, struct suspicion, timer);
+    const struct node *n = s->node;
+    effect_log(g, LOG_INFO,
+               "Peer %.*s did not refute the suspicion and is declared dead (reporters: %u)",
+               STR_ARG(node_name(n)), s->reporters_count);
+    apply(g, &(struct report){ .state = GOSSIP_DEAD,
+                               .name = node_name(n),
+                               .incarnation = n->incarnation,
+                               .reporter = g->config.name });
 }
 
-static bool is_tocsin(struct str meta)
+/* Counts a reporter of the suspicion and moves the deadline accordingly. Returns false, and changes
+ * nothing, if this reporter is already counted or no further confirmation is wanted. */
+static bool suspicion_add_reporter(struct gossip *g, struct suspicion *s, struct str reporter)
 {
-    return meta.n >= GOSSIP_META_BYTES && memcmp(meta.p, GOSSIP_META, GOSSIP_META_BYTES - 1) == 0 && meta.p[2] != 0;
+    if (s->reporters_count > s->confirmations_wanted)
+        return false;
+
+    const uint64_t hash = str_hash(reporter, g->hash_seed);
+    for (unsigned i = 0; i < s->reporters_count; i++)
+        if (s->reporters[i] == hash)
+            return false;
+
+    const unsigned confirmations = s->reporters_count; /* The first reporter confirms nothing. */
+    s->reporters[s->reporters_count++] = hash;
+    int64_t duration_ms =
+        suspicion_duration_ms(s->shortest_ms, confirmations, s->confirmations_wanted);
+    timer_arm(&g->timers, &s->timer.entry, mono_add(s->node->changed, duration_ms));
+    return true;
 }
 
-static void set_meta(struct gossip *g, struct node *n, struct str meta)
+static void suspicion_begin(struct gossip *g, struct node *n, struct str reporter)
 {
-    ASSERT(meta.n <= GOSSIP_META_BYTES_MAX);
-    const char *shared = g->config.meta.p;
-    if (n->meta != shared)
-        mem_free(n->meta);
-    if (str_eq(meta, g->config.meta))
-        n->meta = (char *)(uintptr_t)shared; /* never written through: set_meta and node_free compare it first */
-    else
-        n->meta = meta.n != 0 ? mem_dup(meta.p, meta.n) : NULL;
-    n->meta_bytes = (uint16_t)meta.n;
-    n->tocsin = is_tocsin(meta);
+    /* Confirmations can come from all nodes except the suspect and the first reporter. */
+    const bool confirmable = g->nodes_count >= 2 + SUSPICION_CONFIRMATIONS;
+
+    struct suspicion *s = node_extra(n)->suspicion = MEM_NEW(struct suspicion);
+    s->timer.fire = suspicion_expired;
+    s->node = n;
+    s->shortest_ms = suspicion_timeout_ms(g->nodes_count, g->config.probe_interval_ms);
+    s->confirmations_wanted = confirmable ? SUSPICION_CONFIRMATIONS : 0;
+    suspicion_add_reporter(g, s, reporter);
 }
 
-static struct node *node_add(struct gossip *g, struct str name)
+static void suspicion_end(struct gossip *g, struct node *n)
 {
-    ASSERT(name.n > 0 && name.n <= GOSSIP_NAME_BYTES_MAX);
-    ASSERT(g->nodes_count < GOSSIP_NODES_MAX); /* M5 */
-    struct node *n = mem_alloc(sizeof *n + name.n);
-    memcpy(n->name, name.p, name.n);
-    n->name_bytes = (uint8_t)name.n;
-    n->state = GOSSIP_DEAD;
-    MEM_RESERVE(g->nodes, g->nodes_capacity, g->nodes_count + 1);
-    n->at = (uint32_t)g->nodes_count;
-    g->nodes[g->nodes_count++] = n;
-    swap_nodes(g, n->at, rng_below(&g->rng, g->nodes_count));
-    void *before = map_put(&g->by_name, node_name(n), n);
-    ASSERT(before == NULL);
-    return n;
-}
-
-static void suspicion_drop(struct gossip *g, struct node *n)
-{
-    if (!n->extra || !n->extra->suspicion)
-        return;
     timer_disarm(&g->timers, &n->extra->suspicion->timer.entry);
     mem_free(n->extra->suspicion);
     n->extra->suspicion = NULL;
 }
 
-static void node_free(struct gossip *g, struct node *n)
-{
-    suspicion_drop(g, n);
-    strangers_move_over(g, n);
-    outbox_drop(g, n);
-    mem_free(n->extra);
-    if (n->meta != g->config.meta.p)
-        mem_free(n->meta);
-    mem_free(n);
-}
+/* ---- actions ---- */
 
-void members_deinit(struct gossip *g)
+static struct gossip_effect *notify_owner(struct gossip *g, enum gossip_effect_kind kind,
+                                          const struct node *n)
 {
-    for (size_t i = 0; i < g->nodes_count; i++)
-        node_free(g, g->nodes[i]);
-    mem_free(g->nodes);
-    map_deinit(&g->by_name);
-}
-
-/* ---- events and broadcasts ------------------------------------------------------------------------------------------ */
-
-static void set_state(struct gossip *g, struct node *n, enum gossip_state state)
-{
-    ASSERT(n->state != state); /* else the time of the change would move */
-    bool was = node_is_member(n);
-    n->state = (uint8_t)state;
-    n->changed = g->now;
-    g->members_count = g->members_count + node_is_member(n) - was;
-    ASSERT(g->members_count <= g->nodes_count); /* M2 */
-    gauge_set(&g->stats->members, (double)g->members_count);
-}
-
-static void emit(struct gossip *g, enum gossip_effect_kind kind, const struct node *n)
-{
-    ASSERT(node_is_member(n) == (kind == GOSSIP_MEMBER_JOINED || kind == GOSSIP_MEMBER_UPDATED));
     struct gossip_effect *e = effect_add(g, kind);
     e->name = effect_bytes(g, node_name(n));
     e->bytes = effect_bytes(g, node_meta(n));
     e->addr = n->addr;
     e->tocsin = n->tocsin;
-    e->dead = n->state == GOSSIP_DEAD && !n->ended;
     e->is_self = n == g->self;
+    return e;
 }
 
-static void broadcast_alive(struct gossip *g, const struct node *n)
+/* Makes the record agree with the report and passes the report on. No other function changes the
+ * state of a record. */
+static void transition(struct gossip *g, struct node *n, const struct report *r)
 {
-    ASSERT(n->state == GOSSIP_ALIVE);
-    ASSERT(n->addr.ip_bytes == 4 || n->addr.ip_bytes == 16); /* M4 */
-    struct msg_alive m = {
-        .node = node_name(n),
-        .addr = node_ip(n),
-        .port = n->addr.port,
-        .meta = node_meta(n),
-        .incarnation = n->incarnation,
-        .vsn = str_of((const char *)n->vsn, VSN_BYTES),
-    };
-    msg_alive_encode(new_message(g), &m);
-    queue_put(&g->membership, m.node, buf_view(&g->message));
-}
+    const enum gossip_state from = (enum gossip_state)n->state, to = r->state;
+    const bool was_member = node_is_member(n);
+    const bool meta_differs = to == GOSSIP_ALIVE && !str_eq(r->meta, node_meta(n));
 
-static void broadcast_accusation(struct gossip *g, enum message_type type, const struct msg_accuse *m, bool notify)
-{
-    ASSERT(m->node.n > 0); /* or it would not replace what is queued of that node */
-    ASSERT(m->node.n <= GOSSIP_NAME_BYTES_MAX && m->from.n <= GOSSIP_NAME_BYTES_MAX); /* M4 */
-    msg_accuse_encode(new_message(g), type, m);
-    queue_put(&g->membership, m->node, buf_view(&g->message))->notify = notify;
-}
-
-void health_add(struct gossip *g, int delta)
-{
-    int h = (int)g->health + delta;
-    g->health = (unsigned)(h < 0 ? 0 : h > HEALTH_MAX ? HEALTH_MAX : h);
-    gauge_set(&g->stats->health_score, (double)g->health);
-}
-
-/* Only a later incarnation than the one accused is believed. */
-static void refute(struct gossip *g, uint32_t accused)
-{
-    ASSERT(accused >= g->self->incarnation); /* what is older needs no answer */
-    ASSERT(!g->leaving); /* it would replace the good-bye */
-    g->self->incarnation = accused + 1;
-    health_add(g, 1);
-    broadcast_alive(g, g->self);
-}
-
-/* ---- alive ----------------------------------------------------------------------------------------------------------------- */
-
-static bool name_ok(struct str name)
-{
-    return name.n > 0 && name.n <= GOSSIP_NAME_BYTES_MAX && utf8_valid(name);
-}
-
-/* M4. Upstream takes any current version; one that our own list cannot agree with would make every push/pull fail. */
-static bool vsn_ok(struct str vsn)
-{
-    if (vsn.n < VSN_BYTES)
-        return false;
-    const uint8_t *v = (const uint8_t *)vsn.p;
-    for (size_t i = 0; i < VSN_BYTES; i += 3) {
-        uint8_t min = v[i], max = v[i + 1], current = v[i + 2];
-        if (min > max || current < min || current > max || vsn_own[i + 2] < min || vsn_own[i + 2] > max)
-            return false;
-        if (current < vsn_own[i] || current > vsn_own[i + 1])
-            return false;
+    n->state = (uint8_t)to;
+    n->incarnation = r->incarnation;
+    if (to != from)
+        n->changed = g->now;
+    if (meta_differs)
+        node_set_meta(g, n, r->meta);
+    if (to == GOSSIP_ALIVE) {
+        n->addr = r->addr;
+        memcpy(n->vsn, r->vsn, VSN_BYTES);
+        n->ended = false;
+        strangers_move_over(g, n);
     }
-    return v[1] != 0; /* min = max = 0: not a version */
-}
+    broadcast(g, r);
 
-/* Only names that are or become nodes get a series, so that forged names cannot make the metric grow. */
-static void count_alive(struct gossip *g, struct str name)
-{
-    if (g->stats->alive_messages)
-        counter_add(metric_vec_counter(g->stats->alive_messages, &name), 1);
-}
+    if (from == GOSSIP_SUSPECT)
+        suspicion_end(g, n);
+    if (to == GOSSIP_SUSPECT)
+        suspicion_begin(g, n, r->reporter);
 
-static void alive_conflict(struct gossip *g, const struct node *n, struct gossip_addr theirs)
-{
-    char a[GOSSIP_ADDR_TEXT_MAX], b[GOSSIP_ADDR_TEXT_MAX];
-    counter_add(&g->stats->name_conflicts, 1);
-    effect_log(g, LOG_WARN, "Conflicting address for peer %.*s: ours %.*s, theirs %.*s", STR_ARG(node_name(n)),
-               STR_ARG(gossip_addr_text(n->addr, a)), STR_ARG(gossip_addr_text(theirs, b)));
-}
+    if (!was_member && node_is_member(n)) {
+        g->members_count++;
+        notify_owner(g, GOSSIP_MEMBER_JOINED, n);
+    } else if (was_member && !node_is_member(n)) {
+        g->members_count--;
+        outbox_drop(g, n);
+        notify_owner(g, GOSSIP_MEMBER_LEFT, n)->dead = to == GOSSIP_DEAD && !n->ended;
+    } else if (meta_differs) {
+        notify_owner(g, GOSSIP_MEMBER_UPDATED, n);
+    }
+    gauge_set(&g->stats->members, (double)g->members_count);
 
-static bool is_far_ahead(const struct node *n, uint32_t incarnation) /* M6 */
-{
-    return incarnation > n->incarnation && incarnation - n->incarnation > GOSSIP_INCARNATIONS_MAX;
-}
-
-/* Everything that an alive about another node changes, once it is known to be newer. */
-static void alive_store(struct gossip *g, struct node *n, const struct msg_alive *m, struct gossip_addr addr)
-{
-    ASSERT(n != g->self);
-    ASSERT(m->vsn.n >= VSN_BYTES); /* M4 */
-    ASSERT(!n->extra || !n->extra->suspicion); /* M3 */
-    enum gossip_state before = (enum gossip_state)n->state;
-    bool known = n->incarnation != 0; /* a new node was put in with 0 */
-    bool meta_changed = !str_eq(node_meta(n), m->meta);
-    ASSERT(before == GOSSIP_GONE || gossip_addr_eq(n->addr, addr)); /* only who has left can move */
-    memcpy(n->vsn, m->vsn.p, VSN_BYTES);
-    n->incarnation = m->incarnation;
-    n->addr = addr;
-    n->ended = false;
-    if (meta_changed)
-        set_meta(g, n, m->meta);
-    if (before != GOSSIP_ALIVE)
-        set_state(g, n, GOSSIP_ALIVE);
-    broadcast_alive(g, n);
-    if (before == GOSSIP_DEAD || before == GOSSIP_GONE)
-        emit(g, GOSSIP_MEMBER_JOINED, n);
-    else if (meta_changed)
-        emit(g, GOSSIP_MEMBER_UPDATED, n);
-    if (known && (before == GOSSIP_DEAD || before == GOSSIP_SUSPECT))
+    /* Either side may have missed updates while the node was unreachable. */
+    if (to == GOSSIP_ALIVE && (from == GOSSIP_SUSPECT || from == GOSSIP_DEAD))
         exchange_heal(g, n);
+}
+
+/* Adds a node that has no record, unless the table is full or the node must be verified first. */
+static void admit(struct gossip *g, struct node *none, const struct report *r)
+{
+    (void)none;
+    const struct msg_alive m = alive_message(r);
+    if (g->nodes_count >= GOSSIP_NODES_MAX)
+        counter_add(&g->stats->nodes_refused, 1);
+    else if (strangers_admit(g, &m))
+        transition(g, node_add(g, r->name), r);
+}
+
+/* Gives the name of a node that has left to a new address, unless that must be verified first. */
+static void relocate(struct gossip *g, struct node *n, const struct report *r)
+{
+    const struct msg_alive m = alive_message(r);
+    if (strangers_let_move(g, n, &m))
+        transition(g, n, r);
+}
+
+static void confirm(struct gossip *g, struct node *n, const struct report *r)
+{
+    if (suspicion_add_reporter(g, n->extra->suspicion, r->reporter))
+        broadcast(g, r);
+}
+
+static void conflict(struct gossip *g, struct node *n, const struct report *r)
+{
+    char known[GOSSIP_ADDR_TEXT_MAX], reported[GOSSIP_ADDR_TEXT_MAX];
+    const struct str known_text = gossip_addr_text(n->addr, known);
+    const struct str reported_text = gossip_addr_text(r->addr, reported);
+    counter_add(&g->stats->name_conflicts, 1);
+    effect_log(g, LOG_WARN, "Peer name %.*s is in use at %.*s, ignoring the node at %.*s",
+               STR_ARG(r->name), STR_ARG(known_text), STR_ARG(reported_text));
+}
+
+static void announce_self(struct gossip *g, uint32_t incarnation)
+{
+    transition(g, g->self,
+               &(struct report){ .state = GOSSIP_ALIVE,
+                                 .name = g->config.name,
+                                 .incarnation = incarnation,
+                                 .addr = g->config.advertise,
+                                 .meta = g->config.meta,
+                                 .vsn = vsn_own });
+}
+
+/* Overrides a report about the local node, unless it only repeats the node's own announcement. */
+static void refute(struct gossip *g, struct node *self, const struct report *r)
+{
+    if (r->state == GOSSIP_ALIVE && r->incarnation == self->incarnation &&
+        str_eq(r->meta, node_meta(self)) && memcmp(r->vsn, self->vsn, VSN_BYTES) == 0)
+        return;
+
+    /* The number saturates, because peers ignore a node that announces incarnation 0. */
+    announce_self(g, r->incarnation < UINT32_MAX ? r->incarnation + 1 : UINT32_MAX);
+    health_add(g, 1);
+}
+
+/* ---- rules ---- */
+
+/* The rows of the table. The first four are the states of another node's record. */
+enum record_kind {
+    RECORD_ALIVE = GOSSIP_ALIVE,
+    RECORD_SUSPECT = GOSSIP_SUSPECT,
+    RECORD_DEAD = GOSSIP_DEAD,
+    RECORD_GONE = GOSSIP_GONE,
+    RECORD_NONE,
+    RECORD_SELF,
+    RECORD_SELF_GONE,
+    RECORD_KINDS
+};
+
+/* The columns of the table. */
+enum report_kind {
+    REPORT_ALIVE,
+    REPORT_ELSEWHERE, /* alive at another address than the recorded one */
+    REPORT_SUSPECT,
+    REPORT_DOWN, /* dead or left */
+    REPORT_KINDS
+};
+
+/* The incarnation number that a report needs, compared with the recorded one. */
+enum freshness { ANY, SAME_OR_NEWER, NEWER };
+
+/* A combination without an entry is ignored. */
+static const struct rule {
+    enum freshness needs;
+    void (*action)(struct gossip *g, struct node *n, const struct report *r);
+} rules[RECORD_KINDS][REPORT_KINDS] = {
+    [RECORD_NONE][REPORT_ALIVE] = { NEWER, admit },
+
+    [RECORD_ALIVE][REPORT_ALIVE] = { NEWER, transition },
+    [RECORD_ALIVE][REPORT_ELSEWHERE] = { ANY, conflict },
+    [RECORD_ALIVE][REPORT_SUSPECT] = { SAME_OR_NEWER, transition },
+    [RECORD_ALIVE][REPORT_DOWN] = { SAME_OR_NEWER, transition },
+
+    [RECORD_SUSPECT][REPORT_ALIVE] = { NEWER, transition },
+    [RECORD_SUSPECT][REPORT_ELSEWHERE] = { ANY, conflict },
+    [RECORD_SUSPECT][REPORT_SUSPECT] = { SAME_OR_NEWER, confirm },
+    [RECORD_SUSPECT][REPORT_DOWN] = { SAME_OR_NEWER, transition },
+
+    [RECORD_DEAD][REPORT_ALIVE] = { NEWER, transition },
+    [RECORD_DEAD][REPORT_ELSEWHERE] = { ANY, conflict },
+
+    [RECORD_GONE][REPORT_ALIVE] = { NEWER, transition },
+    [RECORD_GONE][REPORT_ELSEWHERE] = { ANY, relocate },
+
+    [RECORD_SELF][REPORT_ALIVE] = { SAME_OR_NEWER, refute },
+    [RECORD_SELF][REPORT_ELSEWHERE] = { ANY, conflict },
+    [RECORD_SELF][REPORT_SUSPECT] = { SAME_OR_NEWER, refute },
+    [RECORD_SELF][REPORT_DOWN] = { SAME_OR_NEWER, refute },
+};
+
+static enum record_kind record_kind_of(const struct gossip *g, const struct node *n)
+{
+    if (!n)
+        return RECORD_NONE;
+    if (n == g->self)
+        return n->state == GOSSIP_GONE ? RECORD_SELF_GONE : RECORD_SELF;
+    return (enum record_kind)n->state;
+}
+
+static enum report_kind report_kind_of(const struct report *r, const struct node *n)
+{
+    if (r->state == GOSSIP_ALIVE)
+        return n && !gossip_addr_eq(r->addr, n->addr) ? REPORT_ELSEWHERE : REPORT_ALIVE;
+    return r->state == GOSSIP_SUSPECT ? REPORT_SUSPECT : REPORT_DOWN;
+}
+
+static void apply(struct gossip *g, const struct report *r)
+{
+    struct node *n = node_find(g, r->name);
+    const struct rule *rule = &rules[record_kind_of(g, n)][report_kind_of(r, n)];
+    const int64_t lead = (int64_t)r->incarnation - (n ? n->incarnation : 0);
+
+    /* A report that is far ahead is forged. It could use up the node's incarnation numbers, and the
+     * node would be unable to refute it. */
+    if (n && lead > GOSSIP_INCARNATIONS_MAX)
+        return;
+
+    if (rule->action && (rule->needs == ANY || lead >= (rule->needs == NEWER ? 1 : 0)))
+        rule->action(g, n, r);
+}
+
+/* ---- protocol versions ---- */
+
+/* A Vsn field holds two triples (oldest understood, newest understood, in use): one for the
+ * membership protocol and one for the messages of the application. */
+enum { VSN_OLDEST, VSN_NEWEST, VSN_IN_USE, VSN_TRIPLE };
+
+/* What a set of nodes understands in common and what it uses, for each of the two triples. */
+struct versions {
+    struct version_range {
+        uint8_t low, high;
+    } understood[2], used[2];
+};
+#define VERSIONS_EMPTY                                                                             \
+    ((struct versions){ .understood = { { 0, UINT8_MAX }, { 0, UINT8_MAX } },                      \
+                        .used = { { UINT8_MAX, 0 }, { UINT8_MAX, 0 } } })
+
+/* Adds a node to the set. Only nodes that are alive restrict the understood range. */
+static void versions_add(struct versions *v, const uint8_t *vsn, int64_t state)
+{
+    for (size_t i = 0; i < 2; i++, vsn += VSN_TRIPLE) {
+        struct version_range *understood = &v->understood[i], *used = &v->used[i];
+        if (vsn[VSN_IN_USE] < used->low)
+            used->low = vsn[VSN_IN_USE];
+        if (vsn[VSN_IN_USE] > used->high)
+            used->high = vsn[VSN_IN_USE];
+
+        if (state == GOSSIP_ALIVE && vsn[VSN_OLDEST] > understood->low)
+            understood->low = vsn[VSN_OLDEST];
+        if (state == GOSSIP_ALIVE && vsn[VSN_NEWEST] < understood->high)
+            understood->high = vsn[VSN_NEWEST];
+    }
+}
+
+static bool versions_agree(const struct versions *v)
+{
+    for (size_t i = 0; i < 2; i++)
+        if (v->used[i].low < v->understood[i].low || v->used[i].high > v->understood[i].high)
+            return false;
+    return true;
+}
+
+/* ---- messages ---- */
+
+/* Counts only nodes that have a record, which bounds the number of series. */
+static void count_alive_message(struct gossip *g, struct str name)
+{
+    if (g->stats->alive_messages && node_find(g, name))
+        counter_add(metric_vec_counter(g->stats->alive_messages, &name), 1);
 }
 
 void members_alive(struct gossip *g, const struct msg_alive *m)
 {
-    struct gossip_addr addr;
-    struct node *n = node_find(g, m->node);
-    bool is_self = n == g->self;
-    if (is_self && g->leaving)
+    struct report r = { .state = GOSSIP_ALIVE,
+                        .name = m->node,
+                        .incarnation = m->incarnation,
+                        .meta = m->meta,
+                        .vsn = (const uint8_t *)m->vsn.p };
+    if (m->node.n == 0 || m->node.n > GOSSIP_NAME_BYTES_MAX || !utf8_valid(m->node) ||
+        m->meta.n > GOSSIP_META_BYTES_MAX || m->vsn.n < VSN_BYTES ||
+        !msg_addr(m->addr, m->port, g->config.advertise.port, &r.addr))
         return;
-    if (!name_ok(m->node) || !vsn_ok(m->vsn) || m->meta.n > GOSSIP_META_BYTES_MAX ||
-        !msg_addr(m->addr, m->port, g->config.advertise.port, &addr))
+
+    /* A record with incompatible versions would make peers reject every push/pull that lists it. */
+    struct versions pair = VERSIONS_EMPTY;
+    versions_add(&pair, vsn_own, GOSSIP_ALIVE);
+    versions_add(&pair, r.vsn, GOSSIP_ALIVE);
+    if (!versions_agree(&pair))
         return;
-    if (!n) {
-        if (m->incarnation == 0)
-            return; /* upstream lists it as dead until it is reaped: nothing to keep */
-        if (g->nodes_count >= GOSSIP_NODES_MAX) {
-            counter_add(&g->stats->nodes_refused, 1); /* M5 */
-            return;
-        }
-        if (!strangers_admit(g, m))
-            return;
-        n = node_add(g, m->node);
-        n->addr = addr;
-    }
-    count_alive(g, m->node);
-    if (n->incarnation && is_far_ahead(n, m->incarnation))
-        return;
-    bool moved = !gossip_addr_eq(n->addr, addr);
-    if (moved && n->state != GOSSIP_GONE) {
-        alive_conflict(g, n, addr);
-        return;
-    }
-    if (is_self ? m->incarnation < n->incarnation : m->incarnation <= n->incarnation && !moved)
-        return;
-    if (moved && !strangers_let_move(g, n, m))
-        return;
-    suspicion_drop(g, n);
-    if (is_self) {
-        if (m->incarnation != n->incarnation || !str_eq(m->meta, node_meta(n)) ||
-            memcmp(m->vsn.p, n->vsn, VSN_BYTES) != 0)
-            refute(g, m->incarnation);
-        return;
-    }
-    alive_store(g, n, m, addr);
+
+    apply(g, &r);
+    count_alive_message(g, m->node);
 }
 
-void members_start(struct gossip *g)
+static void apply_message(struct gossip *g, enum gossip_state state, const struct msg_accuse *m)
 {
-    ASSERT(g->self == NULL);
-    struct node *n = node_add(g, g->config.name);
-    g->self = n;
-    n->addr = g->config.advertise;
-    n->incarnation = 1;
-    memcpy(n->vsn, vsn_own, VSN_BYTES);
-    set_meta(g, n, g->config.meta);
-    count_alive(g, node_name(n));
-    set_state(g, n, GOSSIP_ALIVE);
-    broadcast_alive(g, n);
-    emit(g, GOSSIP_MEMBER_JOINED, n);
-}
-
-/* ---- suspect --------------------------------------------------------------------------------------------------------------- */
-
-int64_t suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms)
-{
-    double scale = log10(nodes < 1 ? 1.0 : (double)nodes);
-    int64_t thousandths = (int64_t)((scale < 1.0 ? 1.0 : scale) * 1000.0);
-    return SUSPICION_MULT * thousandths * probe_interval_ms / 1000;
-}
-
-int64_t suspicion_remaining_ms(unsigned n, unsigned k, int64_t elapsed_ms, int64_t min_ms, int64_t max_ms)
-{
-    ASSERT(k > 0);
-    double part = log((double)n + 1.0) / log((double)k + 1.0);
-    double seconds = (double)max_ms / 1000.0 - part * ((double)max_ms - (double)min_ms) / 1000.0;
-    int64_t timeout = (int64_t)floor(1000.0 * seconds);
-    return (timeout < min_ms ? min_ms : timeout) - elapsed_ms;
-}
-
-static void suspicion_fire(struct gossip *g, struct gtimer *t)
-{
-    struct suspicion *s = container_of(t, struct suspicion, timer);
-    struct node *n = s->node;
-    ASSERT(n->state == GOSSIP_SUSPECT); /* M3: whatever ends the suspicion drops the timer */
-    effect_log(g, LOG_INFO, "Marking %.*s as failed, suspect timeout reached (%u peer confirmations)",
-               STR_ARG(node_name(n)), s->n);
-    struct msg_accuse dead = { .node = node_name(n), .from = g->config.name, .incarnation = n->incarnation };
-    members_dead(g, &dead);
-}
-
-/* One more accuser; false if it is none of the first few, or not new. */
-static bool suspicion_confirm(struct gossip *g, struct suspicion *s, struct str from)
-{
-    ASSERT(s->node->state == GOSSIP_SUSPECT); /* M3 */
-    uint64_t who = str_hash(from, g->hash_seed);
-    if (s->n >= s->k)
-        return false;
-    for (unsigned i = 0; i <= s->n; i++)
-        if (s->from[i] == who)
-            return false;
-    ASSERT(s->k < ARRAY_LEN(s->from));
-    s->from[++s->n] = who;
-    int64_t left = suspicion_remaining_ms(s->n, s->k, g->now.ms - s->start.ms, s->min_ms, s->max_ms);
-    gtimer_in(&g->timers, &s->timer, g->now, left);
-    return true;
-}
-
-static void suspicion_start(struct gossip *g, struct node *n, struct str from)
-{
-    ASSERT(n != g->self); /* it refutes */
-    ASSERT(n->state == GOSSIP_SUSPECT && (!n->extra || !n->extra->suspicion)); /* M3 */
-    struct suspicion *s = MEM_NEW(struct suspicion);
-    s->timer.fire = suspicion_fire;
-    s->node = n;
-    s->start = g->now;
-    s->k = SUSPICION_MULT - 2;
-    if (g->nodes_count < s->k + 2)
-        s->k = 0;
-    s->min_ms = suspicion_timeout_ms(g->nodes_count, g->config.probe_interval_ms);
-    s->max_ms = SUSPICION_MAX_MULT * s->min_ms;
-    s->from[0] = str_hash(from, g->hash_seed);
-    gtimer_in(&g->timers, &s->timer, g->now, s->k == 0 ? s->min_ms : s->max_ms);
-    node_extra(n)->suspicion = s;
+    if (m->from.n <= GOSSIP_NAME_BYTES_MAX)
+        apply(g, &(struct report){ .state = state,
+                                   .name = m->node,
+                                   .incarnation = m->incarnation,
+                                   .reporter = m->from });
 }
 
 void members_suspect(struct gossip *g, const struct msg_accuse *m)
 {
-    struct node *n = node_find(g, m->node);
-    if (!n || m->incarnation < n->incarnation || m->from.n > GOSSIP_NAME_BYTES_MAX || is_far_ahead(n, m->incarnation))
-        return;
-    if (n->extra && n->extra->suspicion) {
-        if (suspicion_confirm(g, n->extra->suspicion, m->from))
-            broadcast_accusation(g, MSG_SUSPECT, m, false);
-        return;
-    }
-    if (n->state != GOSSIP_ALIVE)
-        return;
-    if (n == g->self) {
-        refute(g, m->incarnation);
-        return;
-    }
-    broadcast_accusation(g, MSG_SUSPECT, m, false);
-    n->incarnation = m->incarnation;
-    set_state(g, n, GOSSIP_SUSPECT);
-    suspicion_start(g, n, m->from);
+    apply_message(g, GOSSIP_SUSPECT, m);
 }
-
-/* ---- dead ------------------------------------------------------------------------------------------------------------------ */
 
 void members_dead(struct gossip *g, const struct msg_accuse *m)
 {
-    struct node *n = node_find(g, m->node);
-    if (!n || m->incarnation < n->incarnation || m->from.n > GOSSIP_NAME_BYTES_MAX || is_far_ahead(n, m->incarnation))
-        return;
-    bool said_itself = str_eq(node_name(n), m->from);
-    suspicion_drop(g, n);
-    if (!node_is_member(n))
-        return;
-    if (n == g->self && !g->leaving) {
-        refute(g, m->incarnation);
-        return;
-    }
-    broadcast_accusation(g, MSG_DEAD, m, n == g->self);
-    n->incarnation = m->incarnation;
-    set_state(g, n, said_itself ? GOSSIP_GONE : GOSSIP_DEAD);
-    outbox_drop(g, n);
-    emit(g, GOSSIP_MEMBER_LEFT, n);
-    if (g->leaving && g->members_count == 0)
-        leave_done(g); /* all leave at once: nobody is there to be told */
+    /* The protocol has no leave message. A node that leaves reports its own death. */
+    apply_message(g, str_eq(m->from, m->node) ? GOSSIP_GONE : GOSSIP_DEAD, m);
 }
 
 void members_refused(struct gossip *g, struct gossip_addr addr)
@@ -432,185 +448,120 @@ void members_refused(struct gossip *g, struct gossip_addr addr)
         struct node *n = g->nodes[i];
         if (n == g->self || n->ended || !gossip_addr_eq(n->addr, addr))
             continue;
+
+        /* For a member, the owner learns this later from the GOSSIP_MEMBER_LEFT effect. */
         n->ended = true;
         if (n->state == GOSSIP_DEAD)
-            emit(g, GOSSIP_MEMBER_ENDED, n);
+            notify_owner(g, GOSSIP_MEMBER_ENDED, n);
     }
 }
 
-/* ---- leaving --------------------------------------------------------------------------------------------------------------- */
+/* ---- push/pull ---- */
 
-void leave_done(struct gossip *g)
+void members_encode(const struct gossip *g, struct buf *out)
 {
-    ASSERT(g->leaving);
-    if (g->left)
-        return;
-    g->left = true;
-    timer_disarm(&g->timers, &g->leave_timer.entry);
-    effect_add(g, GOSSIP_LEFT);
-}
-
-static void leave_timeout(struct gossip *g, struct gtimer *t)
-{
-    (void)t;
-    leave_done(g);
-}
-
-void members_leave(struct gossip *g)
-{
-    if (g->leaving)
-        return;
-    g->leaving = true;
-    g->leave_timer.fire = leave_timeout;
-    gtimer_in(&g->timers, &g->leave_timer, g->now, LEAVE_MS);
-    struct str name = node_name(g->self);
-    struct msg_accuse dead = { .node = name, .from = name, .incarnation = g->self->incarnation };
-    members_dead(g, &dead);
-    ASSERT(g->self->state == GOSSIP_GONE);
-}
-
-/* ---- push/pull ------------------------------------------------------------------------------------------------------------- */
-
-struct vsn_range {
-    unsigned max_min, min_max;         /* the highest minimum, the lowest maximum */
-    unsigned min_current, max_current; /* of what is spoken */
-};
-
-static void range_add(struct vsn_range r[2], const uint8_t *vsn, bool alive)
-{
-    for (size_t i = 0; i < 2; i++) {
-        unsigned min = vsn[3 * i], max = vsn[3 * i + 1], current = vsn[3 * i + 2];
-        r[i].max_min = alive && min > r[i].max_min ? min : r[i].max_min;
-        r[i].min_max = alive && max < r[i].min_max ? max : r[i].min_max;
-        r[i].min_current = current < r[i].min_current ? current : r[i].min_current;
-        r[i].max_current = current > r[i].max_current ? current : r[i].max_current;
+    for (size_t i = 0; i < g->nodes_count; i++) {
+        const struct node *n = g->nodes[i];
+        msg_node_encode(out, &(struct msg_node){ .name = node_name(n),
+                                                 .state = n->state,
+                                                 .incarnation = n->incarnation,
+                                                 .addr = node_ip(n),
+                                                 .port = n->addr.port,
+                                                 .meta = node_meta(n),
+                                                 .vsn = str_of((const char *)n->vsn, VSN_BYTES) });
     }
 }
 
-/* Cuts a record off the node list of a push/pull. False at its end. */
-static bool next_node(struct str *nodes, struct msg_node *m)
+/* Decodes the first entry of a node list and removes it from *list. Returns false at the end. */
+static bool next_entry(struct str *list, struct msg_node *entry)
 {
     size_t used;
-    if (nodes->n == 0)
+    if (list->n == 0 || msg_node_decode(*list, entry, &used) != MSG_OK)
         return false;
-    enum msg_result result = msg_node_decode(*nodes, m, &used);
-    ASSERT(result == MSG_OK); /* S1 of the stream's reader, which has decoded each of them */
-    *nodes = str_from(*nodes, used);
+    *list = str_from(*list, used);
     return true;
 }
 
-/* memberlist's verifyProtocol, in one walk: what everybody speaks must lie within what every living node understands. Node
- * records without Vsn count as version 0, and fail it. */
-bool members_compatible(struct gossip *g, struct str nodes, const char **why)
+bool members_compatible(const struct gossip *g, struct str nodes, const char **why)
 {
-    static const uint8_t none[VSN_BYTES] = { 0 };
-    struct vsn_range r[2] = { { 0, 255, 255, 0 }, { 0, 255, 255, 0 } };
-    struct msg_node m;
-    while (next_node(&nodes, &m)) {
-        if (m.vsn.n != 0 && m.vsn.n < VSN_BYTES) {
-            *why = "node record without a whole protocol version";
+    struct versions all = VERSIONS_EMPTY;
+    for (size_t i = 0; i < g->nodes_count; i++)
+        versions_add(&all, g->nodes[i]->vsn, g->nodes[i]->state);
+
+    for (struct msg_node entry; next_entry(&nodes, &entry);) {
+        if (entry.vsn.n < VSN_BYTES) {
+            *why = "a node has no protocol version";
             return false;
         }
-        range_add(r, m.vsn.n != 0 ? (const uint8_t *)m.vsn.p : none, m.state == GOSSIP_ALIVE && m.vsn.n != 0);
+        versions_add(&all, (const uint8_t *)entry.vsn.p, entry.state);
     }
-    for (size_t i = 0; i < g->nodes_count; i++)
-        range_add(r, g->nodes[i]->vsn, g->nodes[i]->state == GOSSIP_ALIVE);
+
     *why = "protocol versions have no common range";
-    for (size_t i = 0; i < 2; i++)
-        if (r[i].min_current < r[i].max_min || r[i].max_current > r[i].min_max)
-            return false;
-    return true;
+    return versions_agree(&all);
 }
 
 void members_merge(struct gossip *g, struct str nodes)
 {
-    struct msg_node m;
-    while (next_node(&nodes, &m)) {
-        if (m.state == GOSSIP_ALIVE) {
-            struct msg_alive alive = { .node = m.name, .addr = m.addr, .meta = m.meta, .vsn = m.vsn,
-                                       .incarnation = m.incarnation, .port = m.port };
-            members_alive(g, &alive);
-        } else if (m.state == GOSSIP_GONE) {
-            struct msg_accuse left = { .node = m.name, .from = m.name, .incarnation = m.incarnation };
-            members_dead(g, &left);
-        } else if (m.state == GOSSIP_DEAD || m.state == GOSSIP_SUSPECT) {
-            struct msg_accuse suspect = { .node = m.name, .from = g->config.name, .incarnation = m.incarnation };
-            members_suspect(g, &suspect);
-        }
-    }
-}
-
-void members_encode(struct gossip *g, struct buf *out)
-{
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        const struct node *n = g->nodes[i];
-        struct msg_node m = {
-            .name = node_name(n),
-            .addr = node_ip(n),
-            .port = n->addr.port,
-            .meta = node_meta(n),
-            .incarnation = n->incarnation,
-            .state = n->state,
-            .vsn = str_of((const char *)n->vsn, VSN_BYTES),
-        };
-        msg_node_encode(out, &m);
-    }
-}
-
-/* ---- reaping and choosing --------------------------------------------------------------------------------------------- */
-
-void members_reap(struct gossip *g)
-{
-    ASSERT(g->probe.node == NULL); /* B1 */
-    for (size_t i = g->nodes_count; i-- > 0;) {
-        struct node *n = g->nodes[i];
-        if (node_is_member(n) || n == g->self || g->now.ms - n->changed.ms <= GOSSIP_TO_DEAD_MS)
+    for (struct msg_node entry; next_entry(&nodes, &entry);) {
+        struct report r = { .name = entry.name, .incarnation = entry.incarnation };
+        switch (entry.state) {
+        case GOSSIP_ALIVE:
+            members_alive(g, &(struct msg_alive){ .node = entry.name,
+                                                  .incarnation = entry.incarnation,
+                                                  .addr = entry.addr,
+                                                  .port = entry.port,
+                                                  .meta = entry.meta,
+                                                  .vsn = entry.vsn });
             continue;
-        ASSERT(node_find(g, node_name(n)) == n); /* M1 */
-        swap_nodes(g, i, g->nodes_count - 1);
-        g->nodes_count--;
-        map_remove(&g->by_name, node_name(n));
-        exchange_forget_node(g, n);
-        if (g->stats->alive_messages) {
-            struct str name = node_name(n);
-            metric_vec_remove(g->stats->alive_messages, &name);
-            metric_vec_remove(g->stats->pings_seconds, &name);
+        case GOSSIP_SUSPECT:
+        case GOSSIP_DEAD:
+            /* The peer may have been partitioned from the node, so the node gets time to refute. */
+            r.state = GOSSIP_SUSPECT;
+            r.reporter = g->config.name;
+            break;
+        case GOSSIP_GONE:
+            r.state = GOSSIP_GONE;
+            r.reporter = entry.name;
+            break;
+        default:
+            continue;
         }
-        node_free(g, n);
+        apply(g, &r);
     }
 }
 
-size_t members_pick(struct gossip *g, size_t k, bool (*accept)(const struct gossip *g, const struct node *n, const void *arg),
-                    const void *arg, struct node **picked)
+/* ---- joining and leaving ---- */
+
+void members_start(struct gossip *g)
 {
-    ASSERT(k <= GOSSIP_DIRECT_MEMBERS);
-    size_t n = g->nodes_count, count = 0;
-    if (n < 3 * k) {
-        uint32_t order[3 * GOSSIP_DIRECT_MEMBERS];
-        for (size_t i = 0; i < n; i++)
-            order[i] = (uint32_t)i;
-        for (size_t i = 0; i < n && count < k; i++) {
-            size_t j = i + rng_below(&g->rng, n - i);
-            uint32_t t = order[i];
-            order[i] = order[j];
-            order[j] = t;
-            if (accept(g, g->nodes[order[i]], arg))
-                picked[count++] = g->nodes[order[i]];
-        }
-        return count;
-    }
-    for (size_t tries = 0; tries < 3 * n && count < k; tries++) {
-        struct node *c = g->nodes[rng_below(&g->rng, n)];
-        bool again = false;
-        for (size_t i = 0; i < count; i++)
-            again |= picked[i] == c;
-        if (!again && accept(g, c, arg))
-            picked[count++] = c;
-    }
-    return count;
+    g->self = node_add(g, g->config.name);
+    announce_self(g, 1);
+    count_alive_message(g, g->config.name);
 }
 
-uint32_t transmit_limit(unsigned mult, size_t nodes)
+static void finish_leave(struct gossip *g, struct gtimer *t)
 {
-    return mult * (uint32_t)ceil(log10((double)nodes + 1.0));
+    timer_disarm(&g->timers, &t->entry);
+    effect_add(g, GOSSIP_LEFT);
+}
+
+void members_leave(struct gossip *g)
+{
+    if (g->self->state == GOSSIP_GONE)
+        return;
+
+    transition(g, g->self,
+               &(struct report){ .state = GOSSIP_GONE,
+                                 .name = g->config.name,
+                                 .incarnation = g->self->incarnation,
+                                 .reporter = g->config.name });
+    g->leave_timer.fire = finish_leave;
+    gtimer_in(&g->timers, &g->leave_timer, g->now, LEAVE_TIMEOUT_MS);
+}
+
+void members_poll_leave(struct gossip *g)
+{
+    if (timer_is_armed(&g->leave_timer.entry) &&
+        (g->members_count == 0 || !queue_has(&g->membership, g->config.name)))
+        finish_leave(g, &g->leave_timer);
 }

@@ -1,167 +1,149 @@
-/* Broadcast queue: a sorted array per number of transmissions.
+/* The broadcast queue, as one array of pointers that is sorted by rank.
  *
- * Q1  An item with t transmissions is in tiers[t] and nowhere else; tiers are ordered by (bytes.n descending, id
- *     descending), so that the longest item that fits is one binary search away.
- * Q2  At most one item per non-empty name exists, and by_name points at it.
- * Q3  count and bytes are the sums over all tiers.
- * An insertion moves pointers within one tier (a few thousand at most: GOSSIP_QUEUE_MAX); upstream's B-tree orders the
- * same way. Tiers are as many as the transmit limit: 4 * ceil(log10(N + 1)), or half the configured peers times that. */
+ * The highest rank is at the end of the array. New messages are inserted near that end, so an
+ * insertion moves few pointers, and pruning cuts off a prefix. Serial numbers make the order total,
+ * which lets a binary search find any item without a stored position. */
 #include "gossip/queue_int.h"
 
 #include "base/mem.h"
 
+#include <string.h>
+
+static bool ranks_below(const struct queue_item *a, const struct queue_item *b)
+{
+    if (a->transmits != b->transmits)
+        return a->transmits > b->transmits;
+    if (a->bytes.n != b->bytes.n)
+        return a->bytes.n < b->bytes.n;
+    return a->serial < b->serial;
+}
+
+/* Returns how many of the first `end` items rank below `key`. For a queued item, that is its
+ * index. */
+static size_t count_below(const struct queue *q, size_t end, const struct queue_item *key)
+{
+    size_t low = 0;
+    while (low < end) {
+        size_t middle = low + (end - low) / 2;
+        if (ranks_below(q->items[middle], key))
+            low = middle + 1;
+        else
+            end = middle;
+    }
+    return low;
+}
+
+static void move_items(struct queue *q, size_t to, size_t from, size_t count)
+{
+    memmove(q->items + to, q->items + from, count * sizeof(struct queue_item *));
+}
+
+/* Frees `count` items from the index `first` on, and closes the gap. */
+static void erase(struct queue *q, size_t first, size_t count)
+{
+    if (count == 0)
+        return;
+
+    for (size_t i = first; i < first + count; i++) {
+        struct queue_item *item = q->items[i];
+        if (item->subject.n > 0)
+            map_remove(&q->by_subject, item->subject);
+        q->bytes -= item->bytes.n;
+        mem_free(item);
+    }
+
+    q->count -= count;
+    move_items(q, first, first + count, q->count - first);
+}
+
 void queue_deinit(struct queue *q)
 {
-    for (size_t t = 0; t < q->tiers_count; t++) {
-        for (size_t i = 0; i < q->tiers[t].count; i++)
-            mem_free(q->tiers[t].items[i]);
-        mem_free(q->tiers[t].items);
-    }
-    mem_free(q->tiers);
-    map_deinit(&q->by_name);
+    erase(q, 0, q->count);
+    mem_free(q->items);
+    map_deinit(&q->by_subject);
     *q = (struct queue){ 0 };
 }
 
-/* The first place whose item is not before (n, id). */
-static size_t tier_lower_bound(const struct queue_tier *t, size_t n, uint64_t id)
+bool queue_has(const struct queue *q, struct str subject)
 {
-    size_t lo = 0, hi = t->count;
-    while (lo < hi) {
-        size_t mid = lo + (hi - lo) / 2;
-        const struct queue_item *m = t->items[mid];
-        bool before = m->bytes.n != n ? m->bytes.n > n : m->id > id;
-        if (before)
-            lo = mid + 1;
-        else
-            hi = mid;
+    return map_get(&q->by_subject, subject) != NULL;
+}
+
+void queue_cancel(struct queue *q, struct str subject)
+{
+    const struct queue_item *item = map_get(&q->by_subject, subject);
+    if (item)
+        erase(q, count_below(q, q->count, item), 1);
+}
+
+static struct str copy_to(char *to, struct str s)
+{
+    if (s.n > 0)
+        memcpy(to, s.p, s.n);
+    return str_of(to, s.n);
+}
+
+struct queue_item *queue_put(struct queue *q, struct str subject, struct str bytes)
+{
+    struct queue_item *item = mem_alloc(sizeof *item + subject.n + bytes.n);
+    char *text = (char *)(item + 1);
+    item->serial = ++q->last_serial;
+    item->subject = copy_to(text, subject);
+    item->bytes = copy_to(text + subject.n, bytes);
+
+    if (subject.n > 0) {
+        queue_cancel(q, item->subject);
+        map_put(&q->by_subject, item->subject, item);
     }
-    return lo;
-}
 
-static void tier_insert(struct queue *q, struct queue_item *item)
-{
-    if (item->transmits >= q->tiers_count) {
-        size_t count = item->transmits + 1u;
-        q->tiers = mem_realloc_array(q->tiers, count, sizeof *q->tiers);
-        memset(q->tiers + q->tiers_count, 0, (count - q->tiers_count) * sizeof *q->tiers);
-        q->tiers_count = count;
-    }
-    struct queue_tier *t = &q->tiers[item->transmits];
-    MEM_RESERVE(t->items, t->capacity, t->count + 1);
-    size_t at = tier_lower_bound(t, item->bytes.n, item->id);
-    memmove(t->items + at + 1, t->items + at, (t->count - at) * sizeof(struct queue_item *));
-    t->items[at] = item;
-    t->count++;
-}
-
-static void tier_remove_at(struct queue_tier *t, size_t at)
-{
-    ASSERT(at < t->count);
-    memmove(t->items + at, t->items + at + 1, (t->count - at - 1) * sizeof(struct queue_item *));
-    t->count--;
-}
-
-static void tier_remove(struct queue *q, struct queue_item *item)
-{
-    struct queue_tier *t = &q->tiers[item->transmits];
-    size_t at = tier_lower_bound(t, item->bytes.n, item->id);
-    ASSERT(at < t->count && t->items[at] == item); /* Q1 */
-    tier_remove_at(t, at);
-}
-
-/* Takes an item that is in no tier out of the books. */
-static void finish(struct queue *q, struct queue_item *item)
-{
-    ASSERT(q->count > 0 && q->bytes >= item->bytes.n); /* Q3 */
-    q->count--;
-    q->bytes -= item->bytes.n;
-    if (item->name.n != 0)
-        map_remove(&q->by_name, item->name);
-    if (q->finished)
-        q->finished(q->arg, item);
-    mem_free(item);
-}
-
-struct queue_item *queue_put(struct queue *q, struct str name, struct str bytes)
-{
-    if (name.n != 0) {
-        struct queue_item *old = map_get(&q->by_name, name);
-        if (old) {
-            tier_remove(q, old);
-            finish(q, old);
-        }
-    }
-    struct queue_item *item = mem_alloc(sizeof *item + name.n + bytes.n);
-    char *p = (char *)(item + 1);
-    item->name = str_of(p, name.n);
-    item->bytes = str_of(p + name.n, bytes.n);
-    if (name.n != 0)
-        memcpy(p, name.p, name.n);
-    if (bytes.n != 0)
-        memcpy(p + name.n, bytes.p, bytes.n);
-    item->id = ++q->next_id;
-    tier_insert(q, item);
-    if (item->name.n != 0) {
-        void *before = map_put(&q->by_name, item->name, item);
-        ASSERT(before == NULL); /* Q2 */
-    }
+    MEM_RESERVE(q->items, q->capacity, q->count + 1);
+    size_t at = count_below(q, q->count, item);
+    move_items(q, at + 1, at, q->count - at);
+    q->items[at] = item;
     q->count++;
     q->bytes += bytes.n;
     return item;
 }
 
-size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, size_t parts_max, uint32_t transmit_limit,
-                  void (*take)(void *arg, const struct queue_item *item), void *arg)
+size_t queue_select(const struct queue *q, size_t *room_bytes, size_t overhead_bytes,
+                    struct queue_item **selected, size_t max)
 {
-    struct queue_item *again[256]; /* taken, to be put back with one more transmission */
-    size_t again_count = 0, used = 0, parts = 0;
-    ASSERT(parts_max <= ARRAY_LEN(again));
-    for (size_t t = 0; t < q->tiers_count && parts < parts_max;) {
-        if (limit_bytes <= used + overhead_bytes)
-            break;
-        size_t room = limit_bytes - used - overhead_bytes;
-        struct queue_tier *tier = &q->tiers[t];
-        size_t at = tier_lower_bound(tier, room, UINT64_MAX);
-        if (at == tier->count) {
-            t++;
+    size_t count = 0, unseen = q->count;
+    while (unseen > 0 && count < max && *room_bytes > overhead_bytes) {
+        struct queue_item *item = q->items[unseen - 1];
+        size_t length_max = *room_bytes - overhead_bytes;
+        if (item->bytes.n <= length_max) {
+            selected[count++] = item;
+            *room_bytes -= overhead_bytes + item->bytes.n;
+            unseen--;
             continue;
         }
-        struct queue_item *item = tier->items[at];
-        ASSERT(item->transmits == t); /* Q1 */
-        tier_remove_at(tier, at);
-        used += overhead_bytes + item->bytes.n;
-        parts++;
-        take(arg, item);
-        if (++item->transmits >= transmit_limit)
-            finish(q, item);
-        else
-            again[again_count++] = item;
+
+        /* Skip all messages that have as many transmissions and are also too long. */
+        struct queue_item too_long = { .transmits = item->transmits, .bytes.n = length_max + 1 };
+        unseen = count_below(q, unseen, &too_long);
     }
-    for (size_t i = 0; i < again_count; i++)
-        tier_insert(q, again[i]);
-    ASSERT(used <= limit_bytes);
-    return used;
+    return count;
 }
 
-void queue_sent(struct queue *q, struct queue_item *item, uint32_t transmit_limit)
+void queue_sent(struct queue *q, struct queue_item *item, uint32_t limit)
 {
-    tier_remove(q, item);
-    if (++item->transmits >= transmit_limit)
-        finish(q, item);
-    else
-        tier_insert(q, item);
+    size_t from = count_below(q, q->count, item);
+    ASSERT(from < q->count && q->items[from] == item);
+
+    if (++item->transmits >= limit) {
+        erase(q, from, 1);
+        return;
+    }
+
+    size_t to = count_below(q, from, item);
+    move_items(q, to + 1, to, from - to);
+    q->items[to] = item;
 }
 
 size_t queue_prune(struct queue *q, size_t keep)
 {
-    size_t dropped = 0;
-    for (size_t t = q->tiers_count; t-- > 0 && q->count > keep;) {
-        struct queue_tier *tier = &q->tiers[t];
-        while (tier->count > 0 && q->count > keep) {
-            finish(q, tier->items[--tier->count]); /* the shortest, oldest */
-            dropped++;
-        }
-    }
-    ASSERT(q->count <= keep); /* Q3 */
-    return dropped;
+    size_t excess = q->count > keep ? q->count - keep : 0;
+    erase(q, 0, excess);
+    return excess;
 }

@@ -1,9 +1,12 @@
-/* A broadcast queue (memberlist queue.go): messages that still have to be sent a number of times in total,
- * fewest transmissions first, then longest, then newest. Two of them exist: membership messages, which replace each
- * other by the node that they are about, and user messages, which never do.
+/* A queue of messages that are disseminated by piggybacking (SWIM, section 4.1).
  *
- * Ownership: the queue owns its items; pointers given out are valid until the next call that changes the queue.
- * Bounds: the caller prunes. Not thread-safe. */
+ * A message stays queued until it has been transmitted a given number of times in total, to any
+ * peers. Messages are ranked for transmission: fewest transmissions first, then the longest, then
+ * the newest. A message may have a subject, which is the name of the node that it describes. The
+ * queue holds at most one message per subject.
+ *
+ * A zero-initialized queue is empty. The queue owns its items and has no size limit of its own, so
+ * the caller must prune it. It must be used by one thread only. */
 #ifndef TOCSIN_GOSSIP_QUEUE_INT_H
 #define TOCSIN_GOSSIP_QUEUE_INT_H
 
@@ -16,37 +19,45 @@
 
 struct queue_item {
     uint32_t transmits;
-    bool notify;       /* its end is the end of our good-bye */
-    uint64_t id;       /* rises: newest is greatest */
-    struct str name;   /* node that it is about; empty: none */
-    struct str bytes;  /* what goes on the wire, type byte included for membership messages */
-};
-
-struct queue_tier {
-    struct queue_item **items; /* longest first, then newest */
-    size_t count, capacity;
+    uint64_t serial;    /* higher for a message that was queued later */
+    struct str subject; /* empty if there is none */
+    struct str bytes;
 };
 
 struct queue {
-    struct queue_tier *tiers; /* by transmissions */
-    size_t tiers_count;
-    struct map by_name;
-    size_t count, bytes;
-    uint64_t next_id;
-    void (*finished)(void *arg, struct queue_item *item); /* sent its number of times, or replaced; may be NULL */
-    void *arg;
+    struct queue_item **items; /* sorted by rank; the last item is the next to be transmitted */
+    size_t count, capacity;
+    size_t bytes; /* total length of the messages */
+    struct map by_subject;
+    uint64_t last_serial;
 };
 
+/* Frees all messages and leaves the queue empty. */
 void queue_deinit(struct queue *q);
-/* Queues a copy. An item of the same non-empty name is replaced, and counts as finished. */
-struct queue_item *queue_put(struct queue *q, struct str name, struct str bytes);
-/* Takes what fits into limit_bytes at overhead_bytes each, at most parts_max items, calls take for each in order, and
- * counts a transmission for it; at transmit_limit it is dropped. Returns the bytes used, overheads included. */
-size_t queue_fill(struct queue *q, size_t limit_bytes, size_t overhead_bytes, size_t parts_max, uint32_t transmit_limit,
-                  void (*take)(void *arg, const struct queue_item *item), void *arg);
-/* One more transmission of an item, outside of a fill. May free it. */
-void queue_sent(struct queue *q, struct queue_item *item, uint32_t transmit_limit);
-/* Drops the most transmitted, shortest items until at most `keep` are left; returns how many were dropped. */
+
+/* Queues a copy of a message, in place of any message with the same non-empty subject. The returned
+ * item is valid until it leaves the queue. */
+struct queue_item *queue_put(struct queue *q, struct str subject, struct str bytes);
+
+/* Returns whether a message with this subject is queued. */
+bool queue_has(const struct queue *q, struct str subject);
+
+/* Removes the message with this subject, if there is one. */
+void queue_cancel(struct queue *q, struct str subject);
+
+/* Selects up to `max` messages for one packet, in order of rank, and returns their number.
+ *
+ * Each message needs its length plus overhead_bytes, which is subtracted from *room_bytes. A
+ * message that does not fit is passed over. The queue does not change: the caller reports each
+ * transmission with queue_sent(). */
+size_t queue_select(const struct queue *q, size_t *room_bytes, size_t overhead_bytes,
+                    struct queue_item **selected, size_t max);
+
+/* Counts one transmission of a queued item. Frees the item if it has now been transmitted `limit`
+ * times. Other items stay valid. */
+void queue_sent(struct queue *q, struct queue_item *item, uint32_t limit);
+
+/* Removes all but the `keep` messages of highest rank, and returns the number removed. */
 size_t queue_prune(struct queue *q, size_t keep);
 
 #endif

@@ -73,13 +73,13 @@ static void dispatch(void *arg, uint8_t type, struct str body)
     struct msg_accuse accuse;
     struct msg_alive alive;
     if (type == MSG_PING && msg_ping_decode(body, &ping))
-        probe_ping(g, &ping);
+        ping_received(g, &ping);
     else if (type == MSG_INDIRECT_PING && msg_indirect_ping_decode(body, &indirect))
-        probe_indirect_ping(g, &indirect);
+        ping_indirect_received(g, &indirect);
     else if (type == MSG_ACK && msg_ack_decode(body, &ack))
-        probe_ack(g, &ack);
+        ping_ack_received(g, ack.seq);
     else if (type == MSG_NACK && msg_nack_decode(body, &nack))
-        probe_nack(g, &nack);
+        probe_nack(g, nack.seq);
     else if (type == MSG_SUSPECT && msg_accuse_decode(body, &accuse))
         members_suspect(g, &accuse);
     else if (type == MSG_DEAD && msg_accuse_decode(body, &accuse))
@@ -147,32 +147,40 @@ void spread_send_parts(struct gossip *g, struct gossip_addr to, bool crc)
     send_sealed(g, to, seal_packet(g, crc));
 }
 
+uint32_t transmit_limit(unsigned mult, size_t nodes)
+{
+    uint32_t limit = 0;
+    for (; nodes > 0; nodes /= 10)
+        limit += mult;
+    return limit;
+}
+
 static uint32_t user_limit(const struct gossip *g)
 {
     unsigned mult = g->config.peers_configured / 2 > 3 ? (unsigned)(g->config.peers_configured / 2) : 3;
     return transmit_limit(mult, g->members_count);
 }
 
-static void take_membership(void *arg, const struct queue_item *item)
+/* Adds as many queued messages to g->parts as fit into `room` bytes, membership messages first. */
+static void gather(struct gossip *g, size_t room)
 {
-    struct gossip *g = arg;
-    packet_parts_add(&g->parts, -1, item->bytes);
-}
+    struct queue_item *items[GOSSIP_PARTS_MAX];
 
-static void take_user(void *arg, const struct queue_item *item)
-{
-    struct gossip *g = arg;
-    packet_parts_add(&g->parts, MSG_USER, item->bytes);
-    counter_add(&g->stats->sent_update, 1);
-    counter_add(&g->stats->sent_size_update, item->bytes.n);
-}
+    size_t count = queue_select(&g->membership, &room, PART_OVERHEAD, items, GOSSIP_PARTS_MAX - g->parts.count);
+    uint32_t limit = transmit_limit(RETRANSMIT_MULT, g->nodes_count);
+    for (size_t i = 0; i < count; i++) {
+        packet_parts_add(&g->parts, -1, items[i]->bytes);
+        queue_sent(&g->membership, items[i], limit);
+    }
 
-/* Adds to g->parts what the queues have for `limit` bytes: membership first. */
-static void gather(struct gossip *g, size_t limit)
-{
-    size_t used = queue_fill(&g->membership, limit, PART_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count,
-                             transmit_limit(RETRANSMIT_MULT, g->nodes_count), take_membership, g);
-    queue_fill(&g->user, limit - used, USER_OVERHEAD, GOSSIP_PARTS_MAX - g->parts.count, user_limit(g), take_user, g);
+    count = queue_select(&g->user, &room, USER_OVERHEAD, items, GOSSIP_PARTS_MAX - g->parts.count);
+    limit = user_limit(g);
+    for (size_t i = 0; i < count; i++) {
+        packet_parts_add(&g->parts, MSG_USER, items[i]->bytes);
+        counter_add(&g->stats->sent_update, 1);
+        counter_add(&g->stats->sent_size_update, items[i]->bytes.n);
+        queue_sent(&g->user, items[i], limit);
+    }
 }
 
 void spread_send(struct gossip *g, struct gossip_addr to, struct str message, bool piggyback)
@@ -207,7 +215,7 @@ static void send_queued(struct gossip *g)
             if (g->parts.count == 0)
                 return;
             taken += g->parts.count;
-            spread_send_parts(g, targets[i]->addr, targets[i]->vsn[1] >= 5);
+            spread_send_parts(g, targets[i]->addr, node_supports(targets[i], PROTOCOL_CRC));
         }
     }
 }
@@ -248,7 +256,7 @@ static void send_to_all(struct gossip *g, struct node *const *targets, size_t co
     ASSERT(count > 0);
     bool crc = true;
     for (size_t i = 0; i < count; i++)
-        crc = crc && targets[i]->vsn[1] >= 5;
+        crc = crc && node_supports(targets[i], PROTOCOL_CRC);
     struct str sealed = seal_packet(g, crc);
     for (size_t i = 0; i < count; i++)
         send_sealed(g, targets[i]->addr, sealed);

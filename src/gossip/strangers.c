@@ -56,7 +56,7 @@ static void ask(struct gossip *g, struct gtimer *t)
     struct msg_alive m = kept(&s->alive);
     bool whole = msg_addr(m.addr, m.port, g->config.advertise.port, &addr);
     ASSERT(whole); /* it was when it came */
-    s->seq = probe_stranger(g, m.node, addr);
+    s->seq = ping_challenge(g, m.node, addr);
     s->asked = g->now;
 }
 
@@ -128,7 +128,7 @@ static void ask_old_address(struct gossip *g, struct gtimer *t)
     if (move->pings < MOVE_PINGS) {
         move->pings++;
         map64_remove(&g->strangers.moves, move->seq);
-        move->seq = probe_stranger(g, node_name(n), n->addr);
+        move->seq = ping_challenge(g, node_name(n), n->addr);
         map64_put(&g->strangers.moves, move->seq, move);
         gtimer_in(&g->timers, t, g->now, g->config.probe_timeout_ms);
         return;

@@ -229,9 +229,10 @@ static void suspicion_times_are_upstreams(void **state)
     assert_int_equal(suspicion_timeout_ms(10, 1000), 4000);
     assert_int_equal(suspicion_timeout_ms(100, 1000), 8000);
     assert_int_equal(suspicion_timeout_ms(50, 1000), 4 * 1698); /* the factor is cut to thousandths */
-    assert_int_equal(suspicion_remaining_ms(1, 2, 0, 4000, 24000), 11381);
-    assert_int_equal(suspicion_remaining_ms(2, 2, 0, 4000, 24000), 4000);
-    assert_int_equal(suspicion_remaining_ms(1, 2, 12000, 4000, 24000), -619);
+    assert_int_equal(suspicion_duration_ms(4000, 0, 0), 4000);
+    assert_int_equal(suspicion_duration_ms(4000, 0, 2), 24000);
+    assert_int_equal(suspicion_duration_ms(4000, 1, 2), 11381);
+    assert_int_equal(suspicion_duration_ms(4000, 2, 2), 4000);
 }
 
 static void three_nodes_suspect_for_four_seconds(void **state)
@@ -398,7 +399,7 @@ static void leaving_ends_after_ten_seconds_whatever_happens(void **state)
         one_pass(&o, 100);
         left = one_effect(&o, GOSSIP_LEFT) != NULL;
     }
-    assert_true(left || o.g->left);
+    assert_true(left || !timer_is_armed(&o.g->leave_timer.entry));
 }
 
 static void transmit_limits_are_upstreams(void **state)
@@ -483,12 +484,12 @@ static void changes_of_state_are_counted_logged_and_keep_their_incarnation(void 
     one_no_probes(&o);
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "a", 3, 2);
-    one_expect_log(&o, LOG_WARN, "Conflicting address for peer a: ours 10.0.0.2:9094, theirs 10.0.0.3:9094");
+    one_expect_log(&o, LOG_WARN, "Peer name a is in use at 10.0.0.2:9094, ignoring the node at 10.0.0.3:9094");
     one_accuse(&o, MSG_SUSPECT, "a", "b", 3);
     assert_true(incarnation_of("a") == 3 && gauge_get(&o.stats.members) == 2);
     one_accuse(&o, MSG_DEAD, "a", "b", 2);
     one_pass(&o, 4000);
-    one_expect_log(&o, LOG_INFO, "Marking a as failed, suspect timeout reached (0 peer confirmations)");
+    one_expect_log(&o, LOG_INFO, "Peer a did not refute the suspicion and is declared dead (reporters: 1)");
     one_accuse(&o, MSG_SUSPECT, "a", "b", 9);
     assert_true(one_node_state(&o, "a") == GOSSIP_DEAD && gauge_get(&o.stats.members) == 1);
     one_alive(&o, "a", 2, 4);
@@ -580,6 +581,24 @@ static void who_has_left_is_not_reaped_itself_and_does_not_hear_that_it_lives(vo
     assert_true(one_node_state(&o, "self") == GOSSIP_GONE && incarnation_of("self") == 1);
 }
 
+static void own_incarnation_does_not_wrap_around(void **state)
+{
+    (void)state;
+    o.g->self->incarnation = UINT32_MAX - 1;
+    one_accuse(&o, MSG_SUSPECT, "self", "a", UINT32_MAX);
+    assert_int_equal(incarnation_of("self"), UINT32_MAX);
+}
+
+static void expired_node_leaves_no_queued_message(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    one_accuse(&o, MSG_DEAD, "a", "a", 1);
+    assert_true(queue_has(&o.g->membership, STR("a")));
+    one_pass(&o, GOSSIP_TO_DEAD_MS + 2000);
+    assert_false(queue_has(&o.g->membership, STR("a")));
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -596,6 +615,8 @@ int main(void)
         T(malformed_vsn_is_neither_taken_nor_passed_on),
         T(names_and_metas_over_their_bounds_are_ignored),
         T(the_node_list_is_bounded),
+        T(own_incarnation_does_not_wrap_around),
+        T(expired_node_leaves_no_queued_message),
         T(suspicion_of_self_is_refuted_with_the_next_incarnation),
         T(accusations_and_news_far_ahead_are_forged),
         T(suspicion_times_are_upstreams),

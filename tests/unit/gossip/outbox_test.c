@@ -51,7 +51,7 @@ static void a_shuffle_gives_each_order_as_often(void **state)
     one_crowd(&o, 0, 2, false);
     for (unsigned round = 0; round < 6000; round++) {
         struct node *first = o.g->nodes[0], *second = o.g->nodes[1];
-        members_shuffle(o.g);
+        nodes_shuffle(o.g);
         times[first->at][second->at]++;
     }
     for (size_t i = 0; i < 9; i++)

@@ -394,7 +394,7 @@ static void health_suffers_by_the_nacks_that_are_missing_of_those_who_can_send_o
         for (unsigned k = 0; k < cases[i].nacks; k++)
             nack(seq);
         one_pass(&o, 500);
-        one_expect_log(&o, LOG_INFO, "Suspect a has failed, no acks received");
+        one_expect_log(&o, LOG_INFO, "Probe of peer a failed");
         assert_int_equal(o.g->health, cases[i].health);
     }
 }
@@ -441,8 +441,8 @@ static void only_the_ack_of_this_ping_by_tcp_saves_a_node_and_only_once(void **s
         one_forget(&o);
         one_pass(&o, 500);
         one_expect_log(&o, wrong ? LOG_INFO : LOG_WARN,
-                       wrong ? "Suspect a has failed, no acks received"
-                             : "Was able to connect to a over TCP but UDP probes failed, network may be misconfigured");
+                       wrong ? "Probe of peer a failed"
+                             : "Peer a responds over TCP only, check that UDP traffic is allowed");
         stream_reader_deinit(&r);
         buf_deinit(&b);
     }
@@ -609,6 +609,26 @@ static void a_relay_takes_names_of_255_bytes_and_answers_a_member_with_news(void
     buf_deinit(&b);
 }
 
+static void failed_probe_suspects_the_current_incarnation(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    (void)until_ping();
+    one_alive(&o, "a", 2, 2);
+    one_pass(&o, 1000);
+    assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
+}
+
+static void ack_cancels_an_earlier_refused_connection(void **state)
+{
+    (void)state;
+    one_alive(&o, "a", 2, 1);
+    members_refused(o.g, one_addr(2));
+    ack(until_ping());
+    one_accuse(&o, MSG_DEAD, "a", "b", 1);
+    assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)
 int main(void)
 {
@@ -616,6 +636,8 @@ int main(void)
         T(an_acked_probe_is_the_end_of_it),
         T(an_unanswered_probe_asks_others_then_suspects),
         T(nacks_spare_the_health),
+        T(failed_probe_suspects_the_current_incarnation),
+        T(ack_cancels_an_earlier_refused_connection),
         T(a_late_ack_through_a_relay_counts),
         T(a_tcp_ping_saves_a_node_whose_packets_are_lost),
         T(the_tcp_ping_ends_with_the_round),

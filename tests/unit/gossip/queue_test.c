@@ -11,25 +11,19 @@
 #include <stdio.h>
 
 static struct buf taken; /* "name/" of what a fill took */
-static size_t finished;
 
-static void take(void *arg, const struct queue_item *item)
-{
-    (void)arg;
-    buf_str(&taken, item->bytes);
-    buf_byte(&taken, '/');
-}
-static void count_finished(void *arg, struct queue_item *item)
-{
-    (void)arg;
-    (void)item;
-    finished++;
-}
-
+/* Transmits one packet and returns the bytes used. */
 static size_t fill(struct queue *q, size_t limit, size_t overhead, size_t parts, uint32_t transmits)
 {
+    struct queue_item *items[100];
+    size_t room = limit, count = queue_select(q, &room, overhead, items, parts);
     buf_reset(&taken);
-    return queue_fill(q, limit, overhead, parts, transmits, take, NULL);
+    for (size_t i = 0; i < count; i++) {
+        buf_str(&taken, items[i]->bytes);
+        buf_byte(&taken, '/');
+        queue_sent(q, items[i], transmits);
+    }
+    return limit - room;
 }
 #define assert_taken(want) assert_true(str_eq(buf_view(&taken), STR(want)))
 
@@ -71,33 +65,30 @@ static void what_does_not_fit_leaves_room_for_shorter(void **state)
 static void an_item_is_sent_its_number_of_times(void **state)
 {
     (void)state;
-    struct queue q = { .finished = count_finished };
-    finished = 0;
+    struct queue q = { 0 };
     put(&q, "", "a");
     for (int i = 0; i < 3; i++) {
-        assert_int_equal(finished, 0);
         (void)fill(&q, 100, 2, 10, 3);
         assert_taken("a/");
     }
-    assert_int_equal(finished, 1);
     assert_int_equal(q.count, 0);
     assert_int_equal(q.bytes, 0);
     queue_deinit(&q);
 }
 
-static void a_name_is_replaced_and_its_message_finished(void **state)
+static void message_with_same_subject_is_replaced(void **state)
 {
     (void)state;
-    struct queue q = { .finished = count_finished };
-    finished = 0;
+    struct queue q = { 0 };
     put(&q, "n", "old");
     put(&q, "m", "other");
     (void)fill(&q, 100, 2, 10, 9);
     put(&q, "n", "new");
-    assert_int_equal(finished, 1);
     assert_int_equal(q.count, 2);
     (void)fill(&q, 100, 2, 10, 9);
     assert_taken("new/other/");
+    queue_cancel(&q, STR("n"));
+    assert_true(!queue_has(&q, STR("n")) && queue_has(&q, STR("m")) && q.count == 1);
     queue_deinit(&q);
 }
 
@@ -135,21 +126,19 @@ static void any_order_of_calls_keeps_the_books(void **state)
             (void)fill(&q, rng_below(&rng, 500), 3, 1 + rng_below(&rng, 100), 4);
             break;
         case 3:
-            if (q.tiers_count && q.tiers[0].count)
-                queue_sent(&q, q.tiers[0].items[rng_below(&rng, q.tiers[0].count)], 4);
+            if (q.count)
+                queue_sent(&q, q.items[rng_below(&rng, q.count)], 4);
             break;
         default:
             (void)queue_prune(&q, 200);
         }
-        size_t count = 0, total = 0;
-        for (size_t t = 0; t < q.tiers_count; t++)
-            for (size_t k = 0; k < q.tiers[t].count; k++) {
-                const struct queue_item *it = q.tiers[t].items[k];
-                assert_int_equal(it->transmits, t);
-                count++;
-                total += it->bytes.n;
-            }
-        assert_int_equal(count, q.count);
+        size_t total = 0;
+        for (size_t k = 0; k < q.count; k++) {
+            const struct queue_item *it = q.items[k], *lower = q.items[k ? k - 1 : 0];
+            assert_true(lower->transmits > it->transmits ||
+                        (lower->transmits == it->transmits && lower->bytes.n <= it->bytes.n));
+            total += it->bytes.n;
+        }
         assert_int_equal(total, q.bytes);
     }
     queue_deinit(&q);
@@ -160,7 +149,7 @@ static void an_item_keeps_its_texts_and_what_is_sent_otherwise_counts(void **sta
     (void)state;
     struct queue q = { 0 };
     struct queue_item *item = queue_put(&q, STR("n"), STR("b"));
-    assert_true(str_eq(item->name, STR("n")) && str_eq(item->bytes, STR("b")));
+    assert_true(str_eq(item->subject, STR("n")) && str_eq(item->bytes, STR("b")));
     queue_sent(&q, item, 2);
     assert_true(q.count == 1 && item->transmits == 1);
     queue_sent(&q, item, 2);
@@ -169,10 +158,10 @@ static void an_item_keeps_its_texts_and_what_is_sent_otherwise_counts(void **sta
     assert_int_equal(fill(&q, 2, 2, 10, 3), 0); /* no room but for its overhead */
     assert_int_equal(fill(&q, 3, 2, 10, 3), 2);
     queue_deinit(&q);
-    assert_true(q.count == 0 && q.tiers == NULL);
+    assert_true(q.count == 0 && q.items == NULL);
 }
 
-static void pruning_goes_on_from_tier_to_tier(void **state)
+static void pruning_spans_transmission_counts(void **state)
 {
     (void)state;
     struct queue q = { 0 };
@@ -193,11 +182,11 @@ int main(void)
         cmocka_unit_test(fewest_then_longest_then_newest),
         cmocka_unit_test(what_does_not_fit_leaves_room_for_shorter),
         cmocka_unit_test(an_item_is_sent_its_number_of_times),
-        cmocka_unit_test(a_name_is_replaced_and_its_message_finished),
+        cmocka_unit_test(message_with_same_subject_is_replaced),
         cmocka_unit_test(pruning_drops_the_most_sent_and_shortest),
         cmocka_unit_test(any_order_of_calls_keeps_the_books),
         cmocka_unit_test(an_item_keeps_its_texts_and_what_is_sent_otherwise_counts),
-        cmocka_unit_test(pruning_goes_on_from_tier_to_tier),
+        cmocka_unit_test(pruning_spans_transmission_counts),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     buf_deinit(&taken);
