@@ -1,218 +1,139 @@
-/* LZW with LSB bit order and 8-bit literals, state for state as Go's compress/lzw: codes of 9 to 12 bits,
- * 256 clears the table, 257 ends, entries start at 258.
+/* LZW (Welch, 1984) in the variable-width form of GIF89a, appendix F.
  *
- * L1  While decoding, entries below `hi` that were filled since the last clear form chains that end in a literal; a code
- *     above `hi` is an error, so no chain is followed into what is not filled. Entry 257 (filled when the first
- *     code after a clear is followed) is never a valid string, since 257 as a code means the end.
- * L2  Every code read either ends, clears, or adds at least one byte of output; the limit bounds the rest. */
+ * The data consists of segments that are separated by clear codes. Within a segment, codes are
+ * numbered from 1, and everything follows from that position: the width of the code, and the
+ * dictionary entry that it defines. Entry CODE_END + j is the text of the code at position j plus
+ * the byte that follows it.
+ *
+ * Every entry is therefore a substring of the uncompressed text. The decoder stores only the offset
+ * at which the text of each position begins, and expands a code by copying from its own output. The
+ * encoder stores the entries as a trie whose edges are in a hash table. */
 #include "wire/lzw.h"
 
+#include "base/bytes.h"
 #include "base/mem.h"
 
-enum { CLEAR = 256, END = 257, WIDTH_MIN = 9, WIDTH_MAX = 12, CODES = 1 << WIDTH_MAX, NONE = 0xFFFF };
+#include <string.h>
 
-struct bit_writer {
-    struct buf *out;
-    uint32_t bits;
-    unsigned count;
+enum {
+    CODE_CLEAR = 256,
+    CODE_END = 257,
+    CODE_MAX = 4095,
+    WIDTH_MAX = 12,
+    /* The position that defines the last entry. The encoder ends a segment after it. */
+    POSITION_MAX = CODE_MAX - CODE_END,
 };
 
-static void put_code(struct bit_writer *w, uint32_t code, unsigned width)
+/* Returns the width in bits of the code at a position. It fits the highest entry defined so far. */
+static inline unsigned code_width(unsigned position)
 {
-    w->bits |= code << w->count;
-    w->count += width;
-    for (; w->count >= 8; w->count -= 8, w->bits >>= 8)
-        buf_byte(w->out, (char)w->bits);
+    const unsigned highest = CODE_END + position - 1;
+    return highest > CODE_MAX ? WIDTH_MAX : 32 - (unsigned)__builtin_clz(highest);
 }
 
-/* The encoder's table: open addressing over (prefix code, next byte); load at most a quarter. Each byte of input adds one entry at
- * most, and most packets are short: they clear and walk a small one. */
-enum { TABLE_BITS_MIN = 8, TABLE_BITS_MAX = 14 };
+/* ---- encoding ---- */
 
-struct encoder {
-    struct bit_writer w;
-    unsigned width;
-    uint32_t hi, overflow;
-    unsigned table_bits;
-    uint32_t table[1 << TABLE_BITS_MAX]; /* key << 12 | code; 0: free. key = prefix << 8 | byte */
+#define SLOT_BITS_MAX 14
+
+struct trie {
+    uint32_t edge[CODE_MAX + 1]; /* of each entry: parent code << 8 | last byte */
+    uint16_t slot[1 << SLOT_BITS_MAX]; /* entries by the hash of their edge; 0 is a free slot */
+    unsigned slot_bits;
 };
 
-static void encoder_clear(struct encoder *e)
+/* Empties the trie for a segment of at most text_bytes. A packet needs only a part of the table,
+ * and clearing all of it would take longer than compressing the packet. */
+static void trie_reset(struct trie *t, size_t text_bytes)
 {
-    e->width = WIDTH_MIN;
-    e->hi = END;
-    e->overflow = 1u << WIDTH_MIN;
-    memset(e->table, 0, sizeof e->table[0] << e->table_bits);
+    t->slot_bits = 6;
+    while (t->slot_bits < SLOT_BITS_MAX && (size_t)1 << t->slot_bits < 4 * text_bytes)
+        t->slot_bits++;
+    memset(t->slot, 0, sizeof t->slot[0] << t->slot_bits);
 }
 
-static unsigned table_bits_for(size_t bytes)
+/* Consumes the longest prefix of the text at *next that has a code, and returns that code. If a
+ * byte follows the prefix, their concatenation becomes the entry `new_code`. */
+static inline unsigned trie_match(struct trie *t, const uint8_t **next, const uint8_t *end,
+                                  unsigned new_code)
 {
-    unsigned bits = TABLE_BITS_MIN;
-    while (bits < TABLE_BITS_MAX && bytes > (size_t)1 << (bits - 2))
-        bits++;
-    return bits;
-}
+    const uint32_t shift = 32 - t->slot_bits, mask = UINT32_MAX >> shift;
+    const uint8_t *p = *next;
+    unsigned code = *p++;
 
-/* The slot with this key, or the free one where it goes. */
-static uint32_t table_place(const struct encoder *e, uint32_t key)
-{
-    uint32_t i = (key * 0x9E3779B1u) >> (32 - e->table_bits), last = (1u << e->table_bits) - 1;
-    while (e->table[i] && e->table[i] >> 12 != key)
-        i = (i + 1) & last;
-    return i;
-}
+    for (; p < end; p++) {
+        const uint32_t edge = code << 8 | *p;
+        uint32_t i = edge * 0x9e3779b1u >> shift; /* Fibonacci hashing */
+        while (t->slot[i] != 0 && t->edge[t->slot[i]] != edge)
+            i = (i + 1) & mask;
 
-/* After each code. True if the table was full and has been cleared. */
-static bool encoder_step(struct encoder *e)
-{
-    e->hi++;
-    if (e->hi == e->overflow) {
-        e->width++;
-        e->overflow <<= 1;
+        if (t->slot[i] == 0) {
+            t->slot[i] = (uint16_t)new_code;
+            t->edge[new_code] = edge;
+            break;
+        }
+        code = t->slot[i];
     }
-    if (e->hi < CODES - 1)
-        return false;
-    put_code(&e->w, CLEAR, e->width);
-    encoder_clear(e);
-    return true;
+
+    *next = p;
+    return code;
+}
+
+/* Appends codes to a buffer. The caller reserves the space. */
+struct code_writer {
+    char *next;
+    uint32_t bits; /* of the incomplete byte at `next`, which is already stored there */
+    unsigned bits_count;
+};
+
+static inline void write_code(struct code_writer *w, unsigned code, unsigned position)
+{
+    w->bits |= code << w->bits_count;
+    w->bits_count += code_width(position);
+    put_le32(w->next, w->bits);
+
+    w->next += w->bits_count / 8;
+    w->bits >>= w->bits_count & ~7u;
+    w->bits_count %= 8;
 }
 
 void lzw_encode(struct str in, struct buf *out)
 {
-    struct encoder e;
-    e.w = (struct bit_writer){ .out = out };
-    e.table_bits = table_bits_for(in.n);
-    encoder_clear(&e);
-    put_code(&e.w, CLEAR, e.width);
-    if (in.n > 0) {
-        uint32_t current = (uint8_t)in.p[0];
-        for (size_t i = 1; i < in.n; i++) {
-            uint32_t byte = (uint8_t)in.p[i], key = current << 8 | byte;
-            uint32_t slot = table_place(&e, key);
-            if (e.table[slot]) {
-                current = e.table[slot] & (CODES - 1);
-                continue;
-            }
-            put_code(&e.w, current, e.width);
-            current = byte;
-            if (!encoder_step(&e))
-                e.table[slot] = key << 12 | e.hi;
-        }
-        put_code(&e.w, current, e.width);
-        encoder_step(&e);
-    }
-    put_code(&e.w, END, e.width);
-    if (e.w.count > 0)
-        buf_byte(out, (char)e.w.bits);
+    ASSERT(out->limit_bytes == 0);
+
+    /* At worst each byte takes a code of 12 bits. The rest covers the clear codes, the end code and
+     * the four bytes that write_code() stores. */
+    buf_reserve(out, in.n + in.n / 2 + in.n / 1024 + 16);
+    struct code_writer w = { .next = out->p + out->n };
+    const uint8_t *next = (const uint8_t *)in.p, *end = in.n > 0 ? next + in.n : next;
+
+    struct trie trie;
+    unsigned position = 1;
+    do {
+        write_code(&w, CODE_CLEAR, position);
+        trie_reset(&trie, (size_t)(end - next));
+        for (position = 1; position <= POSITION_MAX && next != end; position++)
+            write_code(&w, trie_match(&trie, &next, end, CODE_END + position), position);
+    } while (position > POSITION_MAX);
+    write_code(&w, CODE_END, position);
+
+    out->n = (size_t)(w.next - out->p) + (w.bits_count > 0);
+    out->p[out->n] = '\0';
 }
+
+/* ---- decoding ---- */
 
 struct lzw_decoder {
-    struct str in;
-    size_t at, left_bytes; /* of the limit */
-    uint32_t bits;
-    unsigned count, width;
-    uint32_t hi, overflow, last;
-    uint16_t prefix[CODES];
-    uint8_t suffix[CODES];
-    uint8_t string[CODES]; /* one string, filled from its end */
+    size_t bit; /* offset of the next code in the input */
+    unsigned position; /* of the next code; it stops growing once the dictionary is full */
+    size_t budget_bytes;
+    size_t text_at[POSITION_MAX + 3]; /* by position: offset of its text in the output buffer */
 };
-
-static void decoder_clear(struct lzw_decoder *d)
-{
-    d->width = WIDTH_MIN;
-    d->hi = END;
-    d->overflow = 1u << WIDTH_MIN;
-    d->last = NONE;
-}
-
-static bool take_code(struct lzw_decoder *d, uint32_t *code)
-{
-    while (d->count < d->width) {
-        if (d->at == d->in.n)
-            return false;
-        d->bits |= (uint32_t)(uint8_t)d->in.p[d->at++] << d->count;
-        d->count += 8;
-    }
-    *code = d->bits & ((1u << d->width) - 1);
-    d->bits >>= d->width;
-    d->count -= d->width;
-    return true;
-}
-
-/* The string of a code, at the end of d->string; returns where it starts. Codes are unequal to CLEAR and END. */
-static size_t expand(struct lzw_decoder *d, uint32_t code)
-{
-    size_t start = CODES;
-    if (code == d->hi && d->last != NONE) {
-        start--; /* its own first byte comes last: filled below */
-        code = d->last;
-    }
-    while (code > 255) {
-        ASSERT(start > 1); /* L1 */
-        d->string[--start] = d->suffix[code];
-        code = d->prefix[code];
-    }
-    d->string[--start] = (uint8_t)code;
-    return start;
-}
-
-static enum lzw_result fail(struct err *err, enum err_code code, const char *why)
-{
-    err_set(err, code, "lzw: %s", why);
-    return LZW_FAILED;
-}
-
-static enum lzw_result decode(struct lzw_decoder *d, size_t slice_bytes, struct buf *out, struct err *err)
-{
-    size_t before = out->n;
-    uint32_t code;
-    while (out->n - before < slice_bytes) {
-        if (!take_code(d, &code))
-            return fail(err, ERR_INVALID, "unexpected EOF");
-        if (code == CLEAR) {
-            decoder_clear(d);
-            continue;
-        }
-        if (code == END)
-            return LZW_DONE;
-        if (code > d->hi)
-            return fail(err, ERR_INVALID, "invalid code");
-        bool own = code == d->hi && d->last != NONE;
-        size_t start = expand(d, code);
-        uint8_t first = d->string[start];
-        if (own)
-            d->string[CODES - 1] = first;
-        if (CODES - start > d->left_bytes)
-            return fail(err, ERR_LIMIT, "decoded size is larger than the limit");
-        d->left_bytes -= CODES - start;
-        buf_append(out, d->string + start, CODES - start);
-        if (d->last != NONE) {
-            d->prefix[d->hi] = (uint16_t)d->last;
-            d->suffix[d->hi] = first;
-        }
-        d->last = code;
-        d->hi++;
-        if (d->hi >= d->overflow) {
-            if (d->width == WIDTH_MAX) {
-                d->last = NONE;
-                d->hi--;
-            } else {
-                d->width++;
-                d->overflow = 1u << d->width;
-            }
-        }
-    }
-    return LZW_MORE;
-}
 
 static void decoder_init(struct lzw_decoder *d, size_t limit_bytes)
 {
-    d->at = 0;
-    d->left_bytes = limit_bytes;
-    d->bits = d->count = 0;
-    memset(d->prefix, 0, sizeof d->prefix);
-    memset(d->suffix, 0, sizeof d->suffix);
-    decoder_clear(d);
+    d->bit = 0;
+    d->position = 1;
+    d->budget_bytes = limit_bytes;
 }
 
 struct lzw_decoder *lzw_decoder_new(size_t limit_bytes)
@@ -227,21 +148,99 @@ void lzw_decoder_free(struct lzw_decoder *d)
     mem_free(d);
 }
 
-enum lzw_result lzw_decoder_step(struct lzw_decoder *d, struct str in, size_t slice_bytes, struct buf *out, struct err *err)
+/* Returns the code at a bit offset. The caller has checked that it lies within the input. */
+static inline unsigned read_code(struct str in, size_t bit, unsigned width)
 {
-    ASSERT(d->at <= in.n);
-    d->in = in;
-    return decode(d, slice_bytes, out, err);
+    const uint8_t *p = (const uint8_t *)in.p + bit / 8;
+    uint32_t bits = p[0] | (uint32_t)p[1] << 8;
+    if (bit / 8 + 2 < in.n)
+        bits |= (uint32_t)p[2] << 16;
+    return bits >> bit % 8 & ((1u << width) - 1);
+}
+
+static enum lzw_result failed(struct err *err, enum err_code code, const char *text)
+{
+    (void)err_set(err, code, "lzw: %s", text);
+    return LZW_FAILED;
+}
+
+/* Most entries are short, so they are copied as one block of this size. */
+#define COPY_BYTES 16
+
+/* Appends out->p[from, from + length). The last byte may be the first one that is appended. */
+static inline void copy_entry(struct buf *out, size_t from, size_t length)
+{
+    char *to = out->p + out->n;
+    const char *text = out->p + from;
+    if (length <= COPY_BYTES)
+        memmove(to, text, COPY_BYTES);
+    else
+        memcpy(to, text, length - 1);
+    to[length - 1] = text[length - 1];
+}
+
+static enum lzw_result decode_slice(struct lzw_decoder *d, struct str in, size_t slice_bytes,
+                                    struct buf *out, struct err *err)
+{
+    for (const size_t start = out->n; out->n - start < slice_bytes;) {
+        const unsigned position = d->position, width = code_width(position);
+        if (d->bit + width > in.n * 8)
+            return failed(err, ERR_INVALID, "unexpected EOF");
+        const unsigned code = read_code(in, d->bit, width);
+        d->bit += width;
+
+        if (code == CODE_END)
+            return LZW_DONE;
+        if (code == CODE_CLEAR) {
+            d->position = 1;
+            continue;
+        }
+
+        /* An entry reaches from the text of its position to the first byte of the next one. */
+        d->text_at[position] = out->n;
+        size_t from = 0, length = 1;
+        if (code > CODE_END) {
+            const unsigned defined_at = code - CODE_END;
+            if (defined_at >= position)
+                return failed(err, ERR_INVALID, "invalid code");
+            from = d->text_at[defined_at];
+            length = d->text_at[defined_at + 1] - from + 1;
+        }
+
+        if (length > d->budget_bytes)
+            return failed(err, ERR_LIMIT, "decompressed data exceeds the size limit");
+        if (out->capacity - out->n <= length + COPY_BYTES)
+            buf_reserve(out, length + COPY_BYTES);
+
+        if (code > CODE_END)
+            copy_entry(out, from, length);
+        else
+            out->p[out->n] = (char)code;
+        out->n += length;
+        d->budget_bytes -= length;
+        d->position += position <= POSITION_MAX + 1;
+    }
+    return LZW_MORE;
+}
+
+enum lzw_result lzw_decoder_step(struct lzw_decoder *d, struct str in, size_t slice_bytes,
+                                 struct buf *out, struct err *err)
+{
+    ASSERT(out->limit_bytes == 0);
+    const enum lzw_result result = decode_slice(d, in, slice_bytes, out, err);
+    if (out->p)
+        out->p[out->n] = '\0';
+    return result;
 }
 
 bool lzw_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
     struct lzw_decoder d;
     decoder_init(&d, limit_bytes);
-    d.in = in;
-    size_t before = out->n;
-    bool ok = decode(&d, SIZE_MAX, out, err) == LZW_DONE;
-    if (!ok && out->p)
-        buf_truncate(out, before);
-    return ok;
+
+    const size_t before = out->n;
+    if (lzw_decoder_step(&d, in, SIZE_MAX, out, err) == LZW_DONE)
+        return true;
+    buf_truncate(out, before);
+    return false;
 }
