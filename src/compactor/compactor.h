@@ -44,7 +44,7 @@ struct compactor_options {
     bool penalty;               /* replicas are merged as a query would merge them */
     bool downsamples;
     bool hashes;                /* SHA-256 of each file in meta.json */
-    int level_max;              /* index into plan_ranges_ms */
+    int level_max;              /* see struct plan_options */
     uint64_t index_bytes_max;
     int64_t retention_ms[RESOLUTIONS]; /* 0: forever */
     const struct series_retention *series_retention;

@@ -1,215 +1,133 @@
-/* The planner.
- *
- * P1  What overlaps comes first: as long as there is any, nothing else is planned.
- * P2  The newest block is left out of windows, but counts as what follows them. */
+/* Compaction and downsampling policy for a bucket. The choice of blocks is made by block/planner.c;
+ * this file supplies the ranges and the marks, and enforces the limit on the size of an index. The
+ * durations and thresholds are those of Thanos, so that either program can take over a bucket. */
 #include "compactor/plan.h"
 
 #include "base/mem.h"
+#include "block/planner.h"
 
 #define HOUR_MS INT64_C(3600000)
+#define DAY_MS  (24 * HOUR_MS)
 
-const int64_t plan_ranges_ms[PLAN_LEVELS] = { HOUR_MS, 2 * HOUR_MS, 8 * HOUR_MS, 48 * HOUR_MS, 336 * HOUR_MS };
+static const int64_t ranges_ms[PLAN_LEVELS] = { HOUR_MS, 2 * HOUR_MS, 8 * HOUR_MS, 2 * DAY_MS,
+                                                14 * DAY_MS };
 
-#define RANGE_FOR_5M (40 * HOUR_MS)
-#define RANGE_FOR_1H (240 * HOUR_MS)
-#define TOMBSTONES_WORTH_IT 0.05 /* of the series */
+static const struct downsample_step {
+    int64_t from_ms, to_ms; /* resolutions */
+    int64_t duration_min_ms;
+} downsample_steps[] = {
+    { RESOLUTION_RAW, RESOLUTION_5M, 40 * HOUR_MS },
+    { RESOLUTION_5M, RESOLUTION_1H, 10 * DAY_MS },
+};
 
-static struct plan plan_of(enum plan_kind kind, struct bucket_block *const *v, size_t n)
-{
-    ASSERT(n >= (kind == PLAN_OVERLAP ? 2u : 1u));
-    return (struct plan){ kind, mem_dup(v, n * sizeof(struct bucket_block *)), n };
-}
+/* The sum of the input indexes only estimates the new index, so it must stay below this share of
+ * the limit. */
+#define INDEX_SHARE_PERCENT 85
 
-static bool is_excluded(const struct bucket_block *b)
-{
-    return b->marked[MARK_NO_COMPACT];
-}
-
-/* ---- overlaps ---- */
-
-bool plan_overlap(struct bucket_block *const *v, size_t n, const struct bucket_block **a, const struct bucket_block **b)
-{
-    const struct bucket_block *longest = NULL;
-    for (size_t i = 0; i < n; i++) {
-        if (is_excluded(v[i]))
-            continue;
-        if (longest && v[i]->meta.mint < longest->meta.maxt) {
-            *a = longest;
-            *b = v[i];
-            return true;
-        }
-        if (!longest || v[i]->meta.maxt > longest->meta.maxt)
-            longest = v[i];
-    }
-    return false;
-}
-
-/* The first run of blocks that overlap each other. */
-static size_t overlapping(struct bucket_block *const *v, size_t n, size_t *from)
-{
-    size_t count = 0;
-    int64_t reach = n ? v[0]->meta.maxt : 0;
-    for (size_t i = 1; i < n; i++) {
-        if (v[i]->meta.mint < reach) {
-            if (count == 0) {
-                *from = i - 1;
-                count = 1;
-            }
-            count++;
-        } else if (count > 0) {
-            break;
-        }
-        reach = v[i]->meta.maxt > reach ? v[i]->meta.maxt : reach;
-    }
-    return count;
-}
-
-/* ---- windows ---- */
-
-static int64_t window_start(int64_t t, int64_t range)
-{
-    int64_t rest = t % range;
-    return t - (rest < 0 ? rest + range : rest);
-}
-
-/* The longest run without a marked block that begins first. */
-static bool unmarked_run(struct bucket_block *const *v, size_t n, size_t *from, size_t *count)
-{
-    for (size_t i = 0, start = 0; i <= n; i++) {
-        if (i < n && !is_excluded(v[i]))
-            continue;
-        if (i - start > 1) {
-            *from = start;
-            *count = i - start;
-            return true;
-        }
-        start = i + 1;
-    }
-    return false;
-}
-
-static bool is_ripe(struct bucket_block *const *v, size_t n, int64_t range, int64_t newest_mint)
-{
-    int64_t maxt = v[n - 1]->meta.maxt;
-    for (size_t i = 0; i < n; i++)
-        if (v[i]->meta.failed)
-            return false;
-    return n > 1 && (maxt - v[0]->meta.mint == range || maxt <= newest_mint);
-}
-
-static struct plan full_window(struct bucket_block *const *v, size_t n, int64_t range)
-{
-    ASSERT(n > 0);
-    int64_t newest_mint = v[n - 1]->meta.mint;
-    for (size_t i = 0, to, from, count; i < n; i = to) {
-        int64_t end = window_start(v[i]->meta.mint, range) + range;
-        for (to = i; to < n && v[to]->meta.maxt <= end;)
-            to++;
-        if (to == i) /* wider than the window, or across its border */
-            to++;
-        else if (is_ripe(v + i, to - i, range, newest_mint) && unmarked_run(v + i, to - i, &from, &count))
-            return plan_of(PLAN_COMPACT, v + i + from, count);
-    }
-    return (struct plan){ 0 };
-}
-
-/* ---- deleted series ---- */
-
-static struct plan much_deleted(struct bucket_block *const *v, size_t n, int levels)
-{
-    for (size_t i = n; i-- > 0;) {
-        const struct block_meta *m = &v[i]->meta;
-        if (m->maxt - m->mint < plan_ranges_ms[levels / 2])
-            break;
-        if ((double)m->stats.tombstones / (double)(m->stats.series + 1) > TOMBSTONES_WORTH_IT)
-            return plan_of(PLAN_COMPACT, v + i, 1);
-    }
-    return (struct plan){ 0 };
-}
-
-/* ---- all together ---- */
-
-static struct plan next(struct bucket_block *const *v, size_t n, struct bucket_block **open, size_t open_count, int level_max)
-{
-    size_t from;
-    size_t count = overlapping(open, open_count, &from);
-    if (count > 0)
-        return plan_of(PLAN_OVERLAP, open + from, count);
-    ASSERT(is_excluded(v[n - 1]) || open[open_count - 1] == v[n - 1]); /* P2 */
-    if (!is_excluded(v[n - 1]))
-        open_count--;
-    for (int level = 1; n > 1 && level <= level_max; level++) {
-        struct plan p = full_window(v, n - 1, plan_ranges_ms[level]);
-        if (p.n)
-            return p;
-    }
-    return much_deleted(open, open_count, level_max + 1);
-}
-
-static uint64_t index_bytes(const struct bucket_block *b)
+/* Returns the size of the index, or that of the whole block if meta.json does not list its
+ * files. */
+static double index_bytes(const struct bucket_block *b)
 {
     for (size_t i = 0; i < b->thanos.files_count; i++)
         if (str_eq(b->thanos.files[i].name, STR("index")))
-            return b->thanos.files[i].size_bytes;
-    return b->size_bytes; /* it cannot be more */
+            return (double)b->thanos.files[i].size_bytes;
+    return (double)b->size_bytes;
 }
 
-/* Names the block with the biggest index if together they come near the limit; indexes grow by up to 15 % on the way. */
-static void check_size(struct plan *p, const struct plan_options *o)
+/* If the indexes of the plan reach the limit, reduces it to the largest block up to that point. */
+static void enforce_index_limit(struct plan *p, uint64_t limit_bytes)
 {
-    uint64_t total = 0, most = 0;
-    size_t biggest = 0;
+    double sum = 0;
+    size_t largest = 0;
     for (size_t i = 0; i < p->n; i++) {
-        uint64_t bytes = index_bytes(p->v[i]);
-        if (bytes > most) {
-            most = bytes;
-            biggest = i;
-        }
-        total += bytes;
-        if (o->index_bytes_max && (double)total >= (double)o->index_bytes_max * 0.85) {
-            p->v[0] = p->v[biggest];
-            p->n = 1;
+        const double bytes = index_bytes(p->v[i]);
+        sum += bytes;
+        if (bytes > index_bytes(p->v[largest]))
+            largest = i;
+
+        if (100 * sum >= INDEX_SHARE_PERCENT * (double)limit_bytes) {
             p->kind = PLAN_TOO_BIG;
-            return;
+            p->v[0] = p->v[largest];
+            p->n = 1;
         }
     }
 }
 
 struct plan plan_next(struct bucket_block *const *v, size_t n, const struct plan_options *o)
 {
-    if (n == 0)
-        return (struct plan){ 0 };
     ASSERT(o->level_max >= 0 && o->level_max < PLAN_LEVELS);
-    struct bucket_block **open = mem_alloc_array(n, sizeof *open);
-    size_t count = 0;
+    const struct planner_options options = { .ranges_ms = ranges_ms,
+                                             .ranges_count = (size_t)o->level_max + 1,
+                                             .merge_overlaps = true };
+
+    struct planner_block *blocks = mem_alloc_array(n, sizeof *blocks);
     for (size_t i = 0; i < n; i++)
-        if (!is_excluded(v[i]))
-            open[count++] = v[i];
-    struct plan p = next(v, n, open, count, o->level_max);
-    mem_free(open);
-    check_size(&p, o);
+        blocks[i] = (struct planner_block){ &v[i]->meta, v[i]->marked[MARK_NO_COMPACT] };
+    const struct planner_choice choice = planner_choose(blocks, n, &options);
+    mem_free(blocks);
+    if (choice.reason == PLANNER_NOTHING)
+        return (struct plan){ .kind = PLAN_NOTHING };
+
+    struct plan p = { .kind = choice.reason == PLANNER_OVERLAP ? PLAN_OVERLAP : PLAN_COMPACT,
+                      .v = mem_alloc_array(choice.end - choice.first,
+                                           sizeof(struct bucket_block *)) };
+    for (size_t i = choice.first; i < choice.end; i++)
+        if (!v[i]->marked[MARK_NO_COMPACT])
+            p.v[p.n++] = v[i];
+
+    if (o->index_bytes_max > 0)
+        enforce_index_limit(&p, o->index_bytes_max);
     return p;
 }
 
-/* ---- downsampling ---- */
-
-static bool is_covered(const struct bucket_block *b, const struct block_group *by)
+bool plan_overlap(struct bucket_block *const *v, size_t n, const struct bucket_block **a,
+                  const struct bucket_block **b)
 {
-    for (size_t i = 0; i < b->meta.sources_count; i++) {
-        bool found = false;
-        for (size_t k = 0; by && !found && k < by->n; k++)
-            found = block_meta_has_source(&by->v[k]->meta, &b->meta.sources[i]);
-        if (!found)
-            return false;
+    const struct bucket_block *ends_last = NULL;
+    for (size_t i = 0; i < n; i++) {
+        if (v[i]->marked[MARK_NO_COMPACT])
+            continue;
+        if (ends_last && v[i]->meta.mint < ends_last->meta.maxt) {
+            *a = ends_last;
+            *b = v[i];
+            return true;
+        }
+        if (!ends_last || v[i]->meta.maxt > ends_last->meta.maxt)
+            ends_last = v[i];
     }
-    return b->meta.sources_count > 0;
+    return false;
 }
 
-bool plan_downsample(const struct bucket_block *b, const struct block_group *coarser, int64_t *to_ms)
+/* Returns whether the block has sources and each of them is in some block of the group. */
+static bool is_covered(const struct block_meta *m, const struct block_group *g)
 {
-    bool raw = b->thanos.resolution_ms == RESOLUTION_RAW;
-    *to_ms = raw ? RESOLUTION_5M : RESOLUTION_1H;
-    if (b->thanos.resolution_ms >= RESOLUTION_1H || b->marked[MARK_NO_DOWNSAMPLE])
-        return false;
-    return b->meta.maxt - b->meta.mint >= (raw ? RANGE_FOR_5M : RANGE_FOR_1H) && !is_covered(b, coarser);
+    /* Neighboring sources are usually in the same block, so each search begins at the last
+     * match. */
+    size_t at = 0;
+    for (size_t i = 0; i < m->sources_count; i++) {
+        size_t untried = g->n;
+        for (; untried > 0 && !block_meta_has_source(&g->v[at]->meta, &m->sources[i]); untried--)
+            at = (at + 1) % g->n;
+        if (untried == 0)
+            return false;
+    }
+    return m->sources_count > 0;
+}
+
+bool plan_downsample(const struct bucket_block *b, const struct block_group *coarser,
+                     int64_t *to_ms)
+{
+    const struct block_meta *m = &b->meta;
+    for (size_t i = 0; i < ARRAY_LEN(downsample_steps); i++) {
+        const struct downsample_step *step = &downsample_steps[i];
+        if (step->from_ms != b->thanos.resolution_ms)
+            continue;
+
+        *to_ms = step->to_ms;
+        const bool long_enough = m->mint <= INT64_MAX - step->duration_min_ms &&
+                                 m->maxt >= m->mint + step->duration_min_ms;
+        return long_enough && !b->marked[MARK_NO_DOWNSAMPLE] &&
+               !(coarser && is_covered(m, coarser));
+    }
+    return false;
 }

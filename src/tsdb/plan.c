@@ -1,176 +1,89 @@
-/* Planning. Blocks of three classes are planned apart: ordinary and out-of-order ones, those of stale series, those of
- * selected series. Within a class: overlaps first; then aligned windows of growing length, the newest block left aside
- * because it may still get neighbours; then blocks that are worth rewriting for their tombstones. */
+/* Compaction and retention policy of the TSDB. The choice of blocks is made by block/planner.c;
+ * this file supplies the ranges and keeps apart the classes of blocks that must not be merged. */
 #include "tsdb/plan_int.h"
 
 #include "base/mem.h"
 
-#include <stdlib.h>
-
-#define RANGE_FACTOR          3
-#define TOMBSTONE_RATIO       0.05
+#define RANGE_FACTOR 3
 
 struct plan_ranges plan_ranges_make(int64_t block_ms, int64_t max_ms)
 {
-    ASSERT(block_ms > 0);
     struct plan_ranges r = { .v = { block_ms }, .n = 1 };
-    while (r.n < ARRAY_LEN(r.v) && r.v[r.n - 1] <= max_ms / RANGE_FACTOR) {
+    for (; r.n < ARRAY_LEN(r.v) && r.v[r.n - 1] <= max_ms / RANGE_FACTOR; r.n++)
         r.v[r.n] = r.v[r.n - 1] * RANGE_FACTOR;
-        r.n++;
-    }
     return r;
 }
 
-struct candidates { /* blocks of one class, by mint; index[] into the caller's list */
-    const struct block_meta *const *blocks;
-    const size_t *index;
-    size_t n;
+/* Blocks are compacted only with others of their class. The classes are served in this order. */
+enum block_class { CLASS_REGULAR, CLASS_STALE_SERIES, CLASS_SELECTED_SERIES, BLOCK_CLASSES };
+
+static enum block_class class_of(const struct block_meta *m)
+{
+    if (m->from_selected_series)
+        return CLASS_SELECTED_SERIES;
+    return m->from_stale_series ? CLASS_STALE_SERIES : CLASS_REGULAR;
+}
+
+size_t plan_compaction(const struct block_meta *const *blocks, size_t n,
+                       const struct plan_ranges *ranges, bool overlapping, size_t *out)
+{
+    const struct planner_options options = { .ranges_ms = ranges->v,
+                                             .ranges_count = ranges->n,
+                                             .merge_overlaps = overlapping,
+                                             .purge_short_blocks = true };
+    struct planner_block *members = mem_alloc_array(n, sizeof *members);
+    struct planner_choice choice = { .reason = PLANNER_NOTHING };
+
+    /* `out` first maps the members of the class to their indexes in `blocks`. */
+    for (enum block_class c = 0; c < BLOCK_CLASSES && choice.reason == PLANNER_NOTHING; c++) {
+        size_t count = 0;
+        for (size_t i = 0; i < n; i++) {
+            if (class_of(blocks[i]) == c) {
+                members[count].meta = blocks[i];
+                out[count++] = i;
+            }
+        }
+        choice = planner_choose(members, count, &options);
+    }
+    mem_free(members);
+
+    for (size_t i = choice.first; i < choice.end; i++)
+        out[i - choice.first] = out[i];
+    return choice.end - choice.first;
+}
+
+struct aged_block {
+    int64_t maxt;
+    size_t index;
 };
 
-static const struct block_meta *at(const struct candidates *c, size_t i)
+static int newest_first(const void *left, const void *right)
 {
-    return c->blocks[c->index[i]];
+    const struct aged_block *a = left, *b = right;
+    if (a->maxt != b->maxt)
+        return a->maxt > b->maxt ? -1 : 1;
+    return (a->index > b->index) - (a->index < b->index);
 }
 
-static size_t take(const struct candidates *c, size_t from, size_t to, size_t *out)
+void plan_retention(const struct block_meta *const *blocks, const uint64_t *sizes, size_t n,
+                    uint64_t head_bytes, int64_t retention_ms, uint64_t retention_bytes, bool *gone)
 {
-    ASSERT(from < to && to <= c->n);
-    for (size_t i = from; i < to; i++)
-        out[i - from] = c->index[i];
-    return to - from;
-}
+    struct aged_block *order = mem_alloc_array(n, sizeof *order);
+    for (size_t i = 0; i < n; i++)
+        order[i] = (struct aged_block){ blocks[i]->maxt, i };
+    mem_sort(order, n, sizeof *order, newest_first);
 
-static size_t plan_overlaps(const struct candidates *c, size_t *out)
-{
-    for (size_t i = 0; i + 1 < c->n; i++) {
-        int64_t reach = at(c, i)->maxt;
-        size_t to = i + 1;
-        for (; to < c->n && at(c, to)->mint < reach; to++)
-            reach = at(c, to)->maxt > reach ? at(c, to)->maxt : reach;
-        if (to > i + 1)
-            return take(c, i, to, out);
-    }
-    return 0;
-}
+    /* The age and the total size only grow along this order, so every block after the first one
+     * that exceeds a limit exceeds it too. */
+    uint64_t total_bytes = head_bytes;
+    for (size_t k = 0; k < n; k++) {
+        const size_t i = order[k].index;
+        const uint64_t age_ms = (uint64_t)order[0].maxt - (uint64_t)order[k].maxt;
+        if (!blocks[i]->deletable)
+            total_bytes += sizes[i];
 
-static int64_t window_start(int64_t mint, int64_t range)
-{
-    return mint >= 0 ? range * (mint / range) : range * ((mint - range + 1) / range);
-}
-
-/* A window's blocks [from, to) of the first n - 1: worth merging? */
-static bool window_chosen(const struct candidates *c, size_t from, size_t to, int64_t range, int64_t high_time)
-{
-    ASSERT(from < to && to < c->n);
-    for (size_t i = from; i < to; i++) {
-        if (at(c, i)->failed)
-            return false;
-    }
-    int64_t mint = at(c, from)->mint, maxt = at(c, to - 1)->maxt;
-    return to - from > 1 && (maxt - mint == range || maxt <= high_time);
-}
-
-static size_t plan_windows(const struct candidates *c, const struct plan_ranges *ranges, size_t *out)
-{
-    size_t n = c->n ? c->n - 1 : 0; /* without the newest */
-    if (n < 2)
-        return 0;
-    int64_t high_time = at(c, n - 1)->mint;
-    for (size_t r = 1; r < ranges->n; r++) {
-        int64_t range = ranges->v[r];
-        for (size_t from = 0, to; from < n; from = to) {
-            int64_t start = window_start(at(c, from)->mint, range);
-            to = from;
-            while (to < n && at(c, to)->maxt <= start + range)
-                to++;
-            if (to == from) { /* reaches over its window: left out */
-                to = from + 1;
-                continue;
-            }
-            if (window_chosen(c, from, to, range, high_time))
-                return take(c, from, to, out);
-        }
-    }
-    return 0;
-}
-
-static size_t plan_tombstones(const struct candidates *c, const struct plan_ranges *ranges, size_t *out)
-{
-    size_t n = c->n ? c->n - 1 : 0;
-    for (size_t i = n; i-- > 0;) {
-        const struct block_meta *m = at(c, i);
-        if (m->maxt - m->mint < ranges->v[ranges->n / 2]) {
-            /* Small: only if all of it is gone, and looking further is not worth it. */
-            if (m->stats.tombstones > 0 && m->stats.tombstones >= m->stats.series)
-                return take(c, i, i + 1, out);
-            return 0;
-        }
-        if ((double)m->stats.tombstones / (double)(m->stats.series + 1) > TOMBSTONE_RATIO)
-            return take(c, i, i + 1, out);
-    }
-    return 0;
-}
-
-static int class_of(const struct block_meta *m)
-{
-    return m->from_selected_series ? 2 : m->from_stale_series ? 1 : 0;
-}
-
-size_t plan_compaction(const struct block_meta *const *blocks, size_t n, const struct plan_ranges *ranges,
-                       bool overlapping, size_t *out)
-{
-    ASSERT(ranges->n > 0);
-    size_t *index = mem_alloc_array(n, sizeof *index);
-    size_t found = 0;
-    for (int class = 0; class < 3 && !found; class++) {
-        struct candidates c = { .blocks = blocks, .index = index };
-        for (size_t i = 0; i < n; i++) {
-            if (class_of(blocks[i]) == class)
-                index[c.n++] = i;
-        }
-        if (overlapping)
-            found = plan_overlaps(&c, out);
-        if (!found)
-            found = plan_windows(&c, ranges, out);
-        if (!found)
-            found = plan_tombstones(&c, ranges, out);
-    }
-    mem_free(index);
-    return found;
-}
-
-/* ---- retention ---- */
-
-static int by_maxt_descending(const void *x, const void *y, void *arg)
-{
-    const struct block_meta *const *blocks = arg;
-    int64_t a = blocks[*(const size_t *)x]->maxt, b = blocks[*(const size_t *)y]->maxt;
-    return a > b ? -1 : a < b;
-}
-
-void plan_retention(const struct block_meta *const *blocks, const uint64_t *sizes, size_t n, uint64_t head_bytes,
-                    int64_t retention_ms, uint64_t retention_bytes, bool *gone)
-{
-    size_t *order = mem_alloc_array(n, sizeof *order);
-    uint64_t sum = head_bytes;
-    for (size_t i = 0; i < n; i++) {
-        order[i] = i;
-        gone[i] = blocks[i]->deletable;
-    }
-    if (n)
-        qsort_r(order, n, sizeof *order, by_maxt_descending, (void *)(uintptr_t)blocks);
-    for (size_t i = 1; i < n && retention_ms > 0; i++) {
-        if (blocks[order[0]]->maxt - blocks[order[i]]->maxt >= retention_ms)
-            gone[order[i]] = true;
-    }
-    bool over = false;
-    for (size_t i = 0; i < n && retention_bytes > 0; i++) {
-        if (blocks[order[i]]->deletable)
-            continue;
-        sum += sizes[order[i]];
-        over |= sum > retention_bytes;
-        if (over)
-            gone[order[i]] = true;
+        gone[i] = blocks[i]->deletable || (retention_ms > 0 && age_ms >= (uint64_t)retention_ms) ||
+                  (retention_bytes > 0 && total_bytes > retention_bytes);
     }
     mem_free(order);
 }
