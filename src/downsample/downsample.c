@@ -1,182 +1,234 @@
-/* A series in batches: how many chunks it goes into, and where they are cut.
+/* Divides one series into batches, each of which becomes one downsampled chunk. floats.c and
+ * histograms.c compute the aggregates of a batch.
  *
- * W1  Raw samples are cut at the end of a window, so that no window is in two chunks.
- * W2  Aggregates are cut along their chunks only: the first and last value in a counter's chunk are those of the raw series, and have to
- *     stay at a chunk's ends.
- * W3  A chunk holds floats or histograms; where a series goes over from one to the other, it begins anew.
- * W4  Chunks come from a bucket that others write to: their kinds, order and numbers are checked before an encoder, which asserts them,
- *     sees them. */
+ * The chunks of the series are first split into runs that hold only floats or only histograms. A
+ * run is then divided into batches of about equal size. A batch of raw samples ends at the end of a
+ * window, and a batch of aggregates consists of whole input chunks.
+ *
+ * The borders of the batches affect the stored counter values and thus the results of queries. They
+ * are therefore placed exactly where Thanos places them. */
 #include "downsample/downsample_int.h"
 
+#include "base/bytes.h"
 #include "base/mem.h"
 #include "block/chunkenc/chunk.h"
 
 #include <math.h>
 
-#define RAW_INTERVAL_MS  60000 /* what raw samples are taken to be apart */
-#define CHUNK_POINTS_MAX 140
+/* The number of windows that a chunk should not exceed. */
+#define WINDOWS_TARGET 140
+/* The distance that raw samples are assumed to have. */
+#define RAW_INTERVAL_MS 60000
+/* The hard limit. It leaves room for partial windows at both ends and a counter's two raw
+ * points. */
+#define WINDOWS_MAX (XOR_SAMPLES_MAX - 5)
 
-void downsampler_deinit(struct downsampler *d)
+static uint64_t distance_ms(int64_t mint, int64_t maxt)
 {
-    raw_samples_deinit(&d->samples);
-    columns_deinit(&d->columns);
-    for (size_t i = 0; i < AGGREGATES; i++) {
-        mem_free(d->parts[i].bytes);
-        mem_free(d->windows.v[i]);
-    }
-    mem_free(d->windows.t);
-    buf_deinit(&d->encoded);
+    return maxt > mint ? (uint64_t)maxt - (uint64_t)mint : 0;
 }
 
-size_t chunks_wanted(int64_t mint, int64_t maxt, int64_t from_ms, int64_t to_ms, size_t samples)
+/* Returns the number of batches for a run of `samples` points from mint to maxt. The number of
+ * windows is estimated from the duration, and is reduced in proportion if points are missing. */
+static size_t batches_count(const struct downsampler *d, int64_t mint, int64_t maxt, size_t samples)
 {
-    uint64_t range = (uint64_t)maxt - (uint64_t)mint;
-    double full = range ? (double)samples / ((double)range / (double)from_ms) : 1;
-    size_t points = (size_t)((double)(range / (uint64_t)to_ms) * (full < 1 ? full : 1)) + 1, n = 1;
-    while (points / n > CHUNK_POINTS_MAX)
-        n++;
-    return n;
+    const uint64_t duration_ms = distance_ms(mint, maxt);
+    const uint64_t windows = duration_ms / (uint64_t)d->to_ms;
+    const double samples_if_dense =
+        (double)duration_ms / (double)(d->from_ms ? d->from_ms : RAW_INTERVAL_MS);
+    const double density =
+        (double)samples < samples_if_dense ? (double)samples / samples_if_dense : 1;
+
+    const size_t expected = (size_t)((double)windows * density) + 1;
+    return expected / (WINDOWS_TARGET + 1) + 1;
 }
 
 bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err)
 {
-    const size_t room = XOR_SAMPLES_MAX - 4; /* a part of a window at each end, and a counter's first and last value */
-    return n < room || ((uint64_t)maxt - (uint64_t)mint) / (uint64_t)resolution_ms < room ||
-           err_set(err, ERR_LIMIT, "%zu samples are too far apart for one chunk", n);
+    if (n <= WINDOWS_MAX || distance_ms(mint, maxt) / (uint64_t)resolution_ms <= WINDOWS_MAX)
+        return true;
+    return err_set(err, ERR_LIMIT, "%zu samples are too far apart for one chunk", n);
 }
 
-bool add_chunk(struct downsampler *d, const struct aggr_chunk *c, int64_t mint, int64_t maxt, struct chunk_list *out, struct err *err)
+bool add_chunk(struct downsampler *d, const struct aggr_chunk *c, int64_t mint, int64_t maxt,
+               struct chunk_list *out, struct err *err)
 {
     buf_reset(&d->encoded);
     aggr_chunk_encode(c, &d->encoded);
-    const struct encoded_chunk e = { .mint = mint, .maxt = maxt, .encoding = CHUNK_AGGR, .bytes = buf_view(&d->encoded) };
-    return chunk_list_add(out, &e, err);
+    const struct encoded_chunk chunk = { mint, maxt, CHUNK_AGGR, buf_view(&d->encoded) };
+    return chunk_list_add(out, &chunk, err);
 }
 
-/* ---- raw samples ---- */
+/* Consecutive input chunks of one sample type. */
+struct run {
+    const struct encoded_chunk *chunks;
+    const struct aggr_chunk *aggregates; /* the same chunks, parsed; NULL for raw input */
+    size_t count;
+    bool histograms;
+};
 
-static bool is_histogram(const struct raw_sample *s)
+/* ---- raw input ---- */
+
+/* Returns the value that decides whether a sample is NaN or a staleness marker. */
+static double scalar_of(const struct raw_sample *s)
 {
-    return s->h || s->fh;
+    return s->h ? s->h->sum : s->fh ? s->fh->sum : f64_from_bits(s->v);
 }
 
-static bool is_nan(const struct raw_sample *s)
+/* Decodes the run into d->samples, without staleness markers. Histograms are stored in `arena`. */
+static bool decode_run(struct downsampler *d, const struct run *run, struct arena *arena,
+                       struct err *err)
 {
-    return isnan(s->h ? s->h->sum : s->fh ? s->fh->sum : f64_from_bits(s->v));
-}
-
-static bool is_stale(const struct raw_sample *s)
-{
-    return is_stale_nan(s->h ? s->h->sum : s->fh ? s->fh->sum : f64_from_bits(s->v));
-}
-
-static size_t without(bool (*drop)(const struct raw_sample *s), struct raw_sample *v, size_t n)
-{
-    size_t left = 0;
-    for (size_t i = 0; i < n; i++)
-        if (!drop(&v[i]))
-            v[left++] = v[i];
-    return left;
-}
-
-/* All of one kind, stale markers gone. */
-static bool from_raw(struct downsampler *d, struct raw_sample *v, size_t n, struct chunk_list *out, struct err *err)
-{
-    if (n == 0)
-        return true;
-    size_t size = n / chunks_wanted(v[0].t, v[n - 1].t, RAW_INTERVAL_MS, d->to_ms, n) + 1;
-    for (size_t from = 0, to; from < n; from = to) {
-        to = size < n - from ? from + size : n;
-        int64_t end = window_end(v[to - 1].t, d->to_ms);
-        while (to < n && v[to].t <= end)
-            to++;
-        size_t count = without(is_nan, v + from, to - from);
-        if (count && !check_room(v[from].t, v[from + count - 1].t, count, d->to_ms, err))
+    struct raw_samples *s = &d->samples;
+    s->n = 0;
+    for (size_t i = 0; i < run->count; i++) {
+        const size_t first = s->n;
+        if (!raw_decode(&run->chunks[i], INT64_MIN, INT64_MAX, NULL, arena, s, err))
             return false;
-        if (count && !(is_histogram(&v[from]) ? histograms_from_raw : floats_from_raw)(d, v + from, count, out, err))
+
+        size_t kept = first;
+        for (size_t k = first; k < s->n; k++)
+            if (!is_stale_nan(scalar_of(&s->v[k])))
+                s->v[kept++] = s->v[k];
+        s->n = kept;
+
+        /* The samples within a chunk are in order. */
+        if (first > 0 && kept > first && !check_order(s->v[first - 1].t, s->v[first].t, err))
             return false;
     }
     return true;
 }
 
-static bool downsample_raw(struct downsampler *d, const struct chunk_list *in, struct chunk_list *out, struct err *err)
+/* Writes one batch. Its NaN samples have counted toward its size, and are now removed in place. */
+static bool write_raw_batch(struct downsampler *d, const struct run *run, struct raw_sample *v,
+                            size_t count, struct chunk_list *out, struct err *err)
 {
-    struct raw_samples *s = &d->samples;
-    s->n = 0;
-    for (size_t i = 0; i < in->n; i++) {
-        bool floats = chunk_encoding_is_float(in->v[i].encoding);
-        if (i > 0 && floats != chunk_encoding_is_float(in->v[i - 1].encoding)) {
-            if (!from_raw(d, s->v, s->n, out, err))
-                return false;
-            s->n = 0;
-        }
-        size_t before = s->n;
-        if (!raw_decode(&in->v[i], INT64_MIN, INT64_MAX, NULL, in->arena, s, err))
-            return false;
-        if (before > 0 && s->n > before && !check_order(s->v[before - 1].t, s->v[before].t, err))
-            return false;
-        if (s->n > before)
-            s->n = before + without(is_stale, s->v + before, s->n - before);
+    size_t n = 0;
+    for (size_t i = 0; i < count; i++)
+        if (!isnan(scalar_of(&v[i])))
+            v[n++] = v[i];
+    if (n == 0)
+        return true;
+
+    if (!check_room(v[0].t, v[n - 1].t, n, d->to_ms, err))
+        return false;
+    return run->histograms ? histograms_from_raw(d, v, n, out, err)
+                           : floats_from_raw(d, v, n, out, err);
+}
+
+static bool downsample_raw(struct downsampler *d, const struct run *run, struct chunk_list *out,
+                           struct err *err)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    bool ok = decode_run(d, run, &arena, err);
+
+    struct raw_sample *v = d->samples.v;
+    const size_t n = ok ? d->samples.n : 0;
+    const size_t size = n > 0 ? n / batches_count(d, v[0].t, v[n - 1].t, n) + 1 : 0;
+    for (size_t first = 0, end; ok && first < n; first = end) {
+        end = size < n - first ? first + size : n;
+        const int64_t last_window = window_end(v[end - 1].t, d->to_ms);
+        while (end < n && v[end].t <= last_window)
+            end++;
+        ok = write_raw_batch(d, run, v + first, end - first, out, err);
     }
-    return from_raw(d, s->v, s->n, out, err);
+
+    arena_deinit(&arena);
+    return ok;
 }
 
-/* ---- aggregates ---- */
+/* ---- aggregated input ---- */
 
-static bool has_histograms(const struct aggr_chunk *c)
+static bool is_histogram_encoding(uint8_t encoding)
 {
-    uint8_t e = c->parts[AGGR_COUNTER].encoding;
-    return e != CHUNK_NONE && !chunk_encoding_is_float(e);
+    return encoding != CHUNK_NONE && !chunk_encoding_is_float(encoding);
 }
 
-/* Sum and counter are of one kind; everything else is floats. */
-static bool check_kinds(const struct aggr_chunk *c, struct err *err)
+/* Parses a chunk of a downsampled block. The counter determines its sample type. The sum must have
+ * the same type and the other aggregates must be floats, unless they are absent. */
+static bool parse_aggregates(const struct encoded_chunk *c, struct aggr_chunk *parsed,
+                             struct err *err)
 {
+    if (c->encoding != CHUNK_AGGR)
+        return err_set(err, ERR_CORRUPT, "a chunk of encoding %u in a downsampled block",
+                       c->encoding);
+    if (!aggr_chunk_decode(c->bytes, parsed, err))
+        return false;
+
+    const bool histograms = is_histogram_encoding(parsed->parts[AGGR_COUNTER].encoding);
     for (size_t a = 0; a < AGGREGATES; a++) {
-        bool floats = !has_histograms(c) || (a != AGGR_SUM && a != AGGR_COUNTER);
-        if (c->parts[a].encoding != CHUNK_NONE && chunk_encoding_is_float(c->parts[a].encoding) != floats)
+        const bool expected = histograms && (a == AGGR_SUM || a == AGGR_COUNTER);
+        const uint8_t encoding = parsed->parts[a].encoding;
+        if (encoding != CHUNK_NONE && is_histogram_encoding(encoding) != expected)
             return err_set(err, ERR_CORRUPT, "an aggregate chunk mixes floats and histograms");
     }
     return true;
 }
 
-static bool from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n, int64_t mint, int64_t maxt, struct chunk_list *out,
-                            struct err *err)
+static bool downsample_aggregates(struct downsampler *d, const struct run *run,
+                                  struct chunk_list *out, struct err *err)
 {
     size_t points = 0;
-    for (size_t i = 0; i < n; i++)
-        points += chunk_samples(CHUNK_XOR, v[i].parts[AGGR_COUNT].bytes);
-    size_t size = n / chunks_wanted(mint, maxt, d->from_ms, d->to_ms, points);
-    size = size ? size : 1;
-    for (size_t from = 0; from < n; from += size) {
-        size_t count = size < n - from ? size : n - from;
-        if (!(has_histograms(v) ? histograms_from_aggregates : floats_from_aggregates)(d, v + from, count, out, err))
-            return false;
+    for (size_t i = 0; i < run->count; i++) {
+        const struct aggr_part *counts = &run->aggregates[i].parts[AGGR_COUNT];
+        points += chunk_samples(counts->encoding, counts->bytes);
     }
-    return true;
+
+    const size_t batches =
+        batches_count(d, run->chunks[0].mint, run->chunks[run->count - 1].maxt, points);
+    const size_t size = batches < run->count ? run->count / batches : 1;
+    bool ok = true;
+    for (size_t first = 0; ok && first < run->count; first += size) {
+        const struct aggr_chunk *v = run->aggregates + first;
+        const size_t n = size < run->count - first ? size : run->count - first;
+        ok = run->histograms ? histograms_from_aggregates(d, v, n, out, err)
+                             : floats_from_aggregates(d, v, n, out, err);
+    }
+    return ok;
 }
 
-static bool downsample_aggregates(struct downsampler *d, const struct chunk_list *in, struct chunk_list *out, struct err *err)
+/* ---- series ---- */
+
+static bool holds_histograms(const struct downsampler *d, const struct chunk_list *in, size_t i)
 {
-    struct aggr_chunk *v = arena_alloc_array(in->arena, in->n, sizeof *v);
-    for (size_t i = 0; i < in->n; i++) {
-        if (in->v[i].encoding != CHUNK_AGGR)
-            return err_set(err, ERR_CORRUPT, "a chunk of encoding %u in a downsampled block", in->v[i].encoding);
-        if (!aggr_chunk_decode(in->v[i].bytes, &v[i], err) || !check_kinds(&v[i], err))
-            return false;
-    }
-    for (size_t from = 0, to; from < in->n; from = to) {
-        for (to = from + 1; to < in->n && has_histograms(&v[to]) == has_histograms(&v[from]);)
-            to++;
-        if (!from_aggregates(d, v + from, to - from, in->v[from].mint, in->v[to - 1].maxt, out, err))
-            return false;
-    }
-    return true;
+    return is_histogram_encoding(d->from_ms ? d->parsed[i].parts[AGGR_COUNTER].encoding
+                                            : in->v[i].encoding);
 }
 
-bool downsample_series(void *downsampler, const struct chunk_list *in, struct chunk_list *out, struct err *err)
+bool downsample_series(void *downsampler, const struct chunk_list *in, struct chunk_list *out,
+                       struct err *err)
 {
     struct downsampler *d = downsampler;
-    ASSERT(d->to_ms > d->from_ms);
-    return d->from_ms == 0 ? downsample_raw(d, in, out, err) : downsample_aggregates(d, in, out, err);
+    if (d->from_ms) {
+        MEM_RESERVE(d->parsed, d->parsed_capacity, in->n);
+        for (size_t i = 0; i < in->n; i++)
+            if (!parse_aggregates(&in->v[i], &d->parsed[i], err))
+                return false;
+    }
+
+    for (size_t first = 0; first < in->n;) {
+        struct run run = { .chunks = in->v + first,
+                           .aggregates = d->from_ms ? d->parsed + first : NULL,
+                           .histograms = holds_histograms(d, in, first) };
+        for (; first < in->n && holds_histograms(d, in, first) == run.histograms; first++)
+            run.count++;
+
+        if (!(run.aggregates ? downsample_aggregates : downsample_raw)(d, &run, out, err))
+            return false;
+    }
+    return true;
+}
+
+void downsampler_deinit(struct downsampler *d)
+{
+    raw_samples_deinit(&d->samples);
+    columns_deinit(&d->columns);
+    mem_free(d->parsed);
+    mem_free(d->windows.t);
+    for (size_t a = 0; a < AGGREGATES; a++) {
+        mem_free(d->windows.v[a]);
+        mem_free(d->parts[a].bytes);
+    }
+    buf_deinit(&d->encoded);
 }

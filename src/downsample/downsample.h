@@ -10,7 +10,7 @@
  * Windows are aligned to the epoch; a window's time is its last millisecond, or the last sample's where the chunk ends before. Stale markers
  * and other NaN are no samples. Histograms have no minimum and maximum; their resolution in a chunk is that of the coarsest.
  *
- * Memory: the samples of one series. One owner. Upstream: thanos pkg/compact/downsample/downsample.go. */
+ * Memory: the samples of one series. One owner. The results are those of Thanos. */
 #ifndef TOCSIN_DOWNSAMPLE_DOWNSAMPLE_H
 #define TOCSIN_DOWNSAMPLE_DOWNSAMPLE_H
 
@@ -26,6 +26,8 @@ struct float_windows { /* of one chunk */
 struct downsampler {
     int64_t from_ms, to_ms; /* resolutions; from 0: raw */
     struct raw_samples samples;
+    struct aggr_chunk *parsed; /* the input chunks, unless they are raw */
+    size_t parsed_capacity;
     struct columns columns;
     struct float_windows windows;
     struct xor_chunk parts[AGGREGATES];

@@ -10,9 +10,6 @@ static inline int64_t window_end(int64_t t, int64_t resolution_ms)
     return t > INT64_MAX - resolution_ms ? INT64_MAX : t - t % resolution_ms + resolution_ms - 1;
 }
 
-/* Into how many chunks a series goes: about 140 points each, were it as dense as it looks. */
-size_t chunks_wanted(int64_t mint, int64_t maxt, int64_t from_ms, int64_t to_ms, size_t samples);
-
 /* ERR_CORRUPT where times go back, as those of chunks that overlap do. */
 static inline MUST_CHECK bool check_order(int64_t before, int64_t t, struct err *err)
 {
