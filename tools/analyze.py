@@ -23,7 +23,6 @@ EXCUSED = [
     ("uninitvar", "block/ulid.c process/auto_reload.c model/histogram_math.c model/gotime.c", "filled through a pointer"),
     ("ctuuninitvar", "crypto/hash.c", "only its address is taken"),
     ("legacyUninitvar", "io/http_client_tls.c io/tls_session.c", "takes the member .data for the variable"),
-    ("nullPointerRedundantCheck", "compactor/penalty.c", "one of the two is there"),
     ("nullPointer ctunullpointer", "gossip/transport_io.c", "a full pool has an oldest"),
     ("ctunullpointer", "regex/regex.cc", "a silence's matcher lacks an expression only if its operator needs none"),
     ("ctunullpointer", "tsdb/wal/record.c", "one of the two histograms is given"),

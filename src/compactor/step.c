@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "block/compact.h"
 #include "block/file.h"
-#include "compactor/penalty.h"
+#include "block/penalty.h"
 #include "compactor/plan.h"
 #include "downsample/downsample.h"
 

@@ -1,34 +1,47 @@
-/* One series out of the chunks of several replicas and resolutions. Pure.
+/* Reads one series from the chunks that stores returned for it, which may come from several
+ * replicas and have several resolutions.
  *
- * By penalty, who sent a chunk is not known: chunks are dealt into lanes, each into the first whose last one ended before it, and a lane is what is
- * taken for a replica. Of two lanes one is followed until it has been silent for about two of its intervals. Upstream: thanos pkg/dedup/iter.go,
- * pkg/query/iter.go.
+ * There are two ways to deduplicate replicas. view_series_read() uses penalty deduplication and
+ * gives the same results as Thanos. view_replicas_read() implements --deduplication.func=interval,
+ * which also fills a gap of a single sample and keeps the resets of raw counters.
  *
- * By interval, each replica is a lane. One is followed until it misses a sample; a sample of another one, half an interval later at least, takes that
- * one's place. Raw counters keep their resets. */
+ * The functions keep no state and may be called on any thread. Times are in milliseconds. */
 #ifndef TOCSIN_GLOBALVIEW_DEDUP_H
 #define TOCSIN_GLOBALVIEW_DEDUP_H
 
 #include "storeapi/messages.h"
 
-/* What a function wants of downsampled chunks; of raw ones it gets samples. */
+/* The aggregate that is read from downsampled chunks. A raw chunk always yields its samples. */
 enum view_wish { WISH_AVERAGE, WISH_COUNT, WISH_SUM, WISH_MIN, WISH_MAX, WISH_COUNTER };
+
+/* Returns the aggregate for a selector whose innermost PromQL function or aggregation is given. */
 enum view_wish view_wish_of(struct str function);
-unsigned view_aggregates(enum view_wish w); /* for store_request.aggregates */
-/* How coarse chunks may be for it: functions that compare samples need two in their range. */
+
+/* Returns the value of store_request.aggregates that fetches the aggregate. */
+unsigned view_aggregates(enum view_wish w);
+
+/* Returns the coarsest resolution for a selector, at most max_ms. A function that compares samples
+ * needs two points within range_ms, which is 0 for an instant selector. */
 int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms);
 
 struct view_series {
-    const struct store_chunk *v; /* in order of time, then as storeapi sends them; no copies */
+    const struct store_chunk *v; /* borrowed; sorted by start time, without duplicates */
     size_t n;
     enum view_wish wish;
-    int64_t mint, maxt; /* of the query: samples outside take no part, whatever chunks have */
-    bool dedup;     /* else all chunks are one lane */
-    bool is_counter; /* values go on where they were when lanes are changed */
+    int64_t mint, maxt; /* of the query; samples outside take no part in deduplication */
+    bool dedup; /* If false, a sample is kept if it is later than all samples before it. */
+    bool is_counter; /* Values are adjusted where the output changes to another replica. */
 };
-/* Appends the samples in [mint, maxt]. ERR_CORRUPT. */
-MUST_CHECK bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt, struct columns *out, struct err *err);
-/* The same by interval, of one series for each replica; n > 0, and `dedup` is not looked at. */
-MUST_CHECK bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint, int64_t maxt, struct columns *out, struct err *err);
+
+/* Appends the samples in [mint, maxt] to `out`. The chunks of all replicas are in `s`.
+ *
+ * Fails with ERR_CORRUPT or ERR_INVALID if a chunk cannot be decoded. `out` may then have grown. */
+MUST_CHECK bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt,
+                                 struct columns *out, struct err *err);
+
+/* Does the same for n > 0 replicas with one series each, by interval. The series may differ only
+ * in their chunks, and `dedup` is ignored. */
+MUST_CHECK bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint,
+                                   int64_t maxt, struct columns *out, struct err *err);
 
 #endif

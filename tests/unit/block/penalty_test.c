@@ -1,5 +1,5 @@
 /* Two replicas become one series without leaping from one to the other. */
-#include "compactor/penalty.h"
+#include "block/penalty.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
