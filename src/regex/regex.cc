@@ -1,7 +1,8 @@
 /* The face of RE2.
  *
- * A program is checked by syntax.c (Go's objections, Go's words), looked at by simple.c, and compiled by RE2 unless
- * simple.c knows all about it: then RE2 is built only when somebody asks for groups.
+ * syntax.c translates a pattern into RE2's dialect and rejects it if it would take too long to compile. simple.c looks for
+ * a fast path. Without one, RE2 compiles the pattern at once and reports its syntax errors. With one, RE2 compiles it only when a
+ * caller needs submatches.
  *
  *   R1  `automaton` is set once, before the program is shared or under `once`; it never changes after.
  *   R2  What simple.c accepted, Go and RE2 accept: building it late cannot fail for its syntax.
@@ -62,14 +63,19 @@ int bound(int usual, unsigned flags)
     return (flags & REGEX_LARGE) != 0 ? usual * REGEX_LARGE_FACTOR : usual;
 }
 
-void build(struct regex *re)
+std::unique_ptr<RE2> compile_with_re2(StringPiece program, unsigned flags)
 {
     RE2::Options options;
     options.set_log_errors(false);
-    options.set_max_mem(bound(REGEX_MEMORY_MAX, re->flags));
-    options.set_case_sensitive((re->flags & REGEX_FOLD) == 0);
-    options.set_dot_nl((re->flags & REGEX_DOTALL) != 0);
-    re->automaton = std::make_unique<RE2>(re->program, options);
+    options.set_max_mem(bound(REGEX_MEMORY_MAX, flags));
+    options.set_case_sensitive((flags & REGEX_FOLD) == 0);
+    options.set_dot_nl((flags & REGEX_DOTALL) != 0);
+    return std::make_unique<RE2>(program, options);
+}
+
+void build(struct regex *re)
+{
+    re->automaton = compile_with_re2(re->program, re->flags);
     if (!re->automaton->ok())
         return;
     re->names.resize(static_cast<size_t>(re->automaton->NumberOfCapturingGroups()) + 1);
@@ -88,12 +94,34 @@ const struct regex *built(const struct regex *re)
     return re;
 }
 
-/* What is left for RE2 to object to once Go's syntax is satisfied: size; the rest only if the two disagree. */
-bool refuse(const struct regex *re, struct err *err)
+/* Converts the error of a failed compilation. API clients see the message, so it uses the wording of Go's regexp package.
+ * `source` is the pattern before translation. Returns false. */
+bool report_failure(const RE2 &failed, struct str source, struct err *err)
 {
-    if (re->automaton->error_code() == RE2::ErrorPatternTooLarge)
-        return err_set(err, ERR_LIMIT, "error parsing regexp: expression too large");
-    return regex_syntax_error(err, re->automaton->error().c_str(), view(re->text));
+    static const struct {
+        RE2::ErrorCode code;
+        const char *reason;
+    } reasons[] = {
+        { RE2::ErrorBadEscape, "invalid escape sequence" },
+        { RE2::ErrorBadCharRange, "invalid character class range" },
+        { RE2::ErrorMissingBracket, "missing closing ]" },
+        { RE2::ErrorMissingParen, "missing closing )" },
+        { RE2::ErrorTrailingBackslash, "trailing backslash at end of expression" },
+        { RE2::ErrorRepeatArgument, "missing argument to repetition operator" },
+        { RE2::ErrorRepeatSize, "invalid repeat count" },
+        { RE2::ErrorRepeatOp, "invalid nested repetition operator" },
+        { RE2::ErrorBadPerlOp, "invalid or unsupported Perl syntax" },
+        { RE2::ErrorBadNamedCapture, "invalid named capture" },
+    };
+    const RE2::ErrorCode code = failed.error_code();
+    if (code == RE2::ErrorPatternTooLarge)
+        return regex_size_error(err);
+
+    const struct str fragment = code == RE2::ErrorMissingParen ? source : view(failed.error_arg());
+    for (const auto &entry : reasons)
+        if (entry.code == code)
+            return regex_syntax_error(err, entry.reason, fragment);
+    return regex_syntax_error(err, "invalid syntax", source);
 }
 
 /* The wrapped text is what Go compiles, and, but for REGEX_ALONE, what its errors quote. */
@@ -108,19 +136,26 @@ std::string wrap(struct str text, unsigned flags)
 bool prepare(struct regex *re, struct str text, struct err *err)
 {
     re->text.assign(text.p == nullptr ? "" : text.p, text.n);
-    struct buf rewritten = {};
-    bool alone = (re->flags & REGEX_ALONE) != 0;
-    bool ok = regex_syntax_check(alone ? text : view(wrap(text, re->flags)), &rewritten, &re->effort, err);
-    re->program = alone ? wrap(buf_view(&rewritten), re->flags) : std::string(buf_view(&rewritten).p, rewritten.n);
-    buf_deinit(&rewritten);
+    const bool alone = (re->flags & REGEX_ALONE) != 0;
+    const std::string source = alone ? re->text : wrap(text, re->flags);
+    struct buf out = {};
+    bool ok = regex_translate(view(source), &out, &re->effort, err);
+    const std::string translated(buf_view(&out).p, out.n);
+    buf_deinit(&out);
     if (!ok)
         return false;
+    re->program = alone ? wrap(view(translated), re->flags) : translated;
+
     if ((re->flags & REGEX_ANCHORED) != 0 && (re->flags & REGEX_FOLD) == 0)
         regex_simple_parse(&re->arena, view(re->text), &re->simple);
     if (re->simple.kind == SIMPLE_NONE) {
         build(re);
-        if (!re->automaton->ok())
-            return refuse(re, err);
+        if (!re->automaton->ok()) {
+            /* With REGEX_ALONE a syntax error must describe the pattern without the anchors around it. */
+            if (alone && re->automaton->error_code() != RE2::ErrorPatternTooLarge)
+                re->automaton = compile_with_re2(translated, re->flags);
+            return report_failure(*re->automaton, view(source), err);
+        }
         const auto size = static_cast<size_t>(re->automaton->ProgramSize());
         re->effort += size - std::min(size, 4 * text.n);
     }
@@ -285,13 +320,6 @@ bool read_reference(struct str *rest, struct str *name)
 } // namespace
 
 extern "C" {
-
-bool regex_class_exists(struct str escape)
-{
-    RE2::Options options;
-    options.set_log_errors(false);
-    return escape.n > 2 && RE2(piece(escape), options).ok();
-}
 
 struct regex *regex_compile(struct str text, unsigned flags, struct err *err)
 {

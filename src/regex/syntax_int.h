@@ -1,5 +1,6 @@
-/* Go's regexp syntax, checked before RE2 sees the text: what Go refuses is refused in Go's words, and what the two
- * write differently is rewritten. Inside the folder only. */
+/* The two analyses that regex_compile() runs on the text of a pattern before RE2 sees it: the
+ * translation into RE2's dialect (syntax.c) and the search for fast paths (simple.c). They have no
+ * shared state and may be called on any thread. */
 #ifndef TOCSIN_REGEX_SYNTAX_INT_H
 #define TOCSIN_REGEX_SYNTAX_INT_H
 
@@ -11,15 +12,19 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Checks `pattern` as Go's regexp.Compile would and appends what RE2 is to be given to `rewritten`.
- * ERR_INVALID "error parsing regexp: <reason>: `<fragment>`". *effort (effort.h) is what the size of the program will not show;
- * ERR_LIMIT if that alone is too much. */
-MUST_CHECK bool regex_syntax_check(struct str pattern, struct buf *rewritten, size_t *effort, struct err *err);
-/* The same text for an objection that only RE2 can raise. Returns false. */
+/* Appends the RE2 spelling of a pattern in Go's syntax to out, and sets *effort to the estimated
+ * compile time that the size of the program will not reflect, in the unit of effort.h.
+ *
+ * Fails with ERR_LIMIT if that estimate exceeds REGEX_EFFORT_MAX, and with ERR_INVALID for invalid
+ * UTF-8, \C, an unmatched ")" or groups nested too deeply. Other syntax errors are left for RE2 to
+ * find. The caller owns out, also after a failure. */
+MUST_CHECK bool regex_translate(struct str pattern, struct buf *out, size_t *effort, struct err *err);
+
+/* Sets err to ERR_INVALID, "error parsing regexp: <reason>: `<fragment>`". Returns false. */
 bool regex_syntax_error(struct err *err, const char *reason, struct str fragment);
 
-/* Does RE2 know this class: \p{Greek} as RE2 is given it? (In regex.cc: the tables are RE2's.) */
-bool regex_class_exists(struct str escape);
+/* Sets err to ERR_LIMIT, "error parsing regexp: expression too large". Returns false. */
+bool regex_size_error(struct err *err);
 
 /* What can be said about an expression without running it. */
 enum simple_kind {

@@ -41,7 +41,9 @@ static void errors_are_in_gos_words(void **state)
         { "(a{1000}){2}", "invalid repeat count: `{2}`" },
         { "((a{501}){0,}){2}", "invalid repeat count: `{2}`" },
         { "(?=a)", "invalid or unsupported Perl syntax: `(?=`" },
-        { "(?<n!>a)", "invalid named capture: `(?<n!>`" },
+        { "(?P<n!>a)", "invalid named capture: `(?P<n!>`" },
+        { "(?<=a)", "invalid or unsupported Perl syntax: `(?<`" },
+        { "(?<n>a", "missing closing ): `^(?:(?<n>a)$`" },
         { "\\C", "invalid escape sequence: `\\C`" },
         { "[z-a]", "invalid character class range: `z-a`" },
         { "\\p{Foo}(", "invalid character class range: `\\p{Foo}`" },
@@ -59,6 +61,9 @@ static void errors_are_in_gos_words(void **state)
     struct err err = { 0 };
     assert_null(regex_compile(STR("a)(b"), REGEX_ANCHORED | REGEX_ALONE, &err));
     assert_string_equal(err.text, "error parsing regexp: unexpected ): `a)(b`");
+    assert_null(regex_compile(STR("[a"), REGEX_ANCHORED | REGEX_ALONE, &err));
+    assert_string_equal(err.text, "error parsing regexp: missing closing ]: `[a`");
+    assert_true(matches("\\Qa.", REGEX_ANCHORED | REGEX_ALONE, "a."));
     assert_true(matches("a|b", REGEX_ANCHORED | REGEX_ALONE, "b"));
     assert_false(matches("a|b", REGEX_ANCHORED | REGEX_ALONE, "ab"));
     assert_null(regex_compile(STR("a\\"), 0, &err));

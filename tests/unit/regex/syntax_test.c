@@ -1,7 +1,8 @@
-/* What the checker refuses, and what it gives to RE2. In the steps "%ff" is a byte. */
+/* Which patterns regex_compile() rejects, and how it translates the others for RE2. In the steps, "%ff" is a byte. */
 #include "lib/scenario.h"
 
 #include "base/mem.h"
+#include "regex/regex.h"
 #include "regex/syntax_int.h"
 
 /* In memory of its very size, so that a read behind its end shows. */
@@ -25,7 +26,12 @@ static void say_verdict(struct str shown, struct str text)
     struct buf out = { 0 };
     struct err err = { 0 };
     size_t effort = SIZE_MAX;
-    bool ok = regex_syntax_check(pattern, &out, &effort, &err);
+    bool ok = regex_translate(pattern, &out, &effort, &err);
+    if (ok && !scenario_has("translate-only")) {
+        struct regex *re = regex_compile(pattern, 0, &err);
+        ok = re != NULL;
+        regex_release(re);
+    }
     struct str why = str_sub(str_from(err_text(&err), strlen("error parsing regexp: ")), 0, 72);
     assert_int_equal(ok, err.code == ERR_NONE);
     if (!ok)
@@ -45,7 +51,7 @@ static void check(void)
         say_verdict(scenario_word(i), scenario_word(i));
 }
 
-/* repeated PIECE... --times=N: each of them so often */
+/* repeated PIECE... --times=N [--translate-only]: repeats each piece N times. The option skips a slow compilation. */
 static void repeated(void)
 {
     struct buf text = { 0 };
