@@ -21,6 +21,19 @@ struct str match_op_text(enum match_op op)
     return texts[op];
 }
 
+size_t match_op_parse_prefix(struct str text, enum match_op *op)
+{
+    static const enum match_op longest_first[] = { MATCH_RE, MATCH_NRE, MATCH_NE, MATCH_EQ };
+    for (size_t i = 0; i < ARRAY_LEN(longest_first); i++) {
+        struct str spelling = match_op_text(longest_first[i]);
+        if (text.n > 0 && text.p[0] == spelling.p[0] && str_starts(text, spelling)) {
+            *op = longest_first[i];
+            return spelling.n;
+        }
+    }
+    return 0;
+}
+
 bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value, struct err *err)
 {
     *m = (struct matcher){ .op = op, .name = name, .value = value };

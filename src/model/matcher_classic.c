@@ -1,141 +1,118 @@
-/* The classic matcher parser: what Alertmanager had before UTF-8 names. Forgiving about quotes and braces, strict about
- * names. One pass for the list, one for each matcher; texts are unescaped into the arena. */
-#include "base/utf8.h"
+/* The parser for Alertmanager's classic matcher syntax, which predates UTF-8 label names.
+ *
+ * A matcher is a name of the form [a-zA-Z_:][a-zA-Z0-9_:]*, an operator and a value. The value is
+ * all the remaining text, so it may contain spaces, braces and further operators. Quotes around it
+ * are optional. A list separates matchers with commas and may have a brace at either end.
+ *
+ * The syntax is ambiguous in places, and existing configurations depend on how Alertmanager
+ * resolves that. The comments below point out these cases. The error messages are Alertmanager's,
+ * because the API returns them to clients.
+ *
+ * The syntax is described under "Classic matchers" in Alertmanager's configuration reference. */
 #include "model/matcher_int.h"
 
-/* Without the white space of regular expressions' \s: not the vertical tab. */
-static struct str trim(struct str s)
-{
-    return str_trim_set(s, STR(" \t\n\f\r"));
-}
+#include "base/utf8.h"
 
-static bool take_name(struct str *rest, struct str *name)
+/* The white space that may surround the parts of a matcher. It excludes the vertical tab. */
+#define BLANKS STR(" \t\n\f\r")
+
+static size_t name_length(struct str s)
 {
     size_t n = 0;
-    while (n < rest->n) {
-        char c = rest->p[n];
-        if (!ascii_is_alpha(c) && c != '_' && c != ':' && (n == 0 || !ascii_is_digit(c)))
-            break;
+    while (n < s.n && (ascii_is_alnum(s.p[n]) || s.p[n] == '_' || s.p[n] == ':'))
         n++;
-    }
-    *name = str_sub(*rest, 0, n);
-    *rest = str_from(*rest, n);
-    return n > 0;
+    return n > 0 && ascii_is_digit(s.p[0]) ? 0 : n;
 }
 
-static bool take_op(struct str *rest, enum match_op *op)
+/* Decodes a value into the arena. The only escape sequences are \n, \" and \\. Any other backslash
+ * stands for itself, so that a regular expression such as \d+ needs no doubling. Returns false
+ * unless the value has no unescaped quotes, or exactly one at each end. */
+static bool decode_value(struct arena *a, struct str source, struct str *out)
 {
-    static const enum match_op order[] = { MATCH_RE, MATCH_EQ, MATCH_NE, MATCH_NRE };
-    for (size_t i = 0; i < ARRAY_LEN(order); i++) {
-        struct str text = match_op_text(order[i]);
-        if (str_starts(*rest, text)) {
-            *op = order[i];
-            *rest = str_from(*rest, text.n);
-            return true;
-        }
-    }
-    return false;
-}
+    char *decoded = arena_alloc(a, source.n + 1);
+    size_t n = 0, quotes = 0, quotes_at_ends = 0;
 
-/* `raw` without its quotes and escapes. A backslash before anything but n, " and \ stands for itself. */
-static bool unescape(struct arena *a, struct str raw, struct str *value, struct err *err)
-{
-    struct str text = raw;
-    bool open = text.n > 0 && text.p[0] == '"';
-    if (open)
-        text = str_from(text, 1);
-    if (!utf8_valid(text))
-        return err_set(err, ERR_INVALID, "matcher value not valid UTF-8: %.*s", STR_ARG(raw));
-    char *out = arena_alloc(a, text.n + 1);
-    size_t n = 0;
-    for (size_t i = 0; i < text.n; i++) {
-        char c = text.p[i];
-        bool last = i + 1 == text.n;
-        if (c == '\\' && !last) {
-            char escaped = text.p[++i];
-            if (escaped != 'n' && escaped != '"' && escaped != '\\')
-                out[n++] = '\\';
-            out[n++] = escaped == 'n' ? '\n' : escaped;
-        } else if (c == '"') {
-            if (!open || !last)
-                return err_set(err, ERR_INVALID, "matcher value contains unescaped double quote: %.*s",
-                               STR_ARG(raw));
-            open = false;
+    for (size_t i = 0; i < source.n; i++) {
+        char c = source.p[i], next = i + 1 < source.n ? source.p[i + 1] : '\0';
+        if (c == '"') {
+            quotes++;
+            quotes_at_ends += i == 0 || i == source.n - 1;
+        } else if (c == '\\' && (next == 'n' || next == '"' || next == '\\')) {
+            decoded[n++] = next == 'n' ? '\n' : next;
+            i++;
         } else {
-            out[n++] = c;
+            decoded[n++] = c;
         }
     }
-    if (open)
-        return err_set(err, ERR_INVALID, "matcher value contains unescaped double quote: %.*s", STR_ARG(raw));
-    *value = str_of(out, n);
-    return true;
+
+    *out = str_of(decoded, n);
+    return quotes == 0 || (quotes == 2 && quotes_at_ends == 2);
 }
 
-static bool parse_one(struct matcher_list *list, struct str text, struct err *err)
+/* Parses all of `text` as one matcher and appends it to the list. */
+static bool parse_item(struct matcher_list *list, struct str text, struct err *err)
 {
-    struct str rest = trim(text), name, value;
+    struct str rest = str_trim_set(text, BLANKS);
+    struct str name = str_sub(rest, 0, name_length(rest));
+    rest = str_trim_set(str_from(rest, name.n), BLANKS);
+
     enum match_op op;
-    bool ok = take_name(&rest, &name);
-    rest = trim(rest);
-    ok = ok && take_op(&rest, &op);
-    if (!ok)
+    size_t op_length = match_op_parse_prefix(rest, &op);
+    if (name.n == 0 || op_length == 0)
         return err_set(err, ERR_INVALID, "bad matcher format: %.*s", STR_ARG(text));
-    return unescape(list->arena, trim(rest), &value, err) &&
-           matcher_list_add(list, op, arena_str(list->arena, name), value, err);
+
+    struct str source = str_trim_set(str_from(rest, op_length), BLANKS), value;
+    if (!utf8_valid(source))
+        return err_set(err, ERR_INVALID, "matcher value not valid UTF-8: %.*s", STR_ARG(source));
+    if (!decode_value(list->arena, source, &value))
+        return err_set(err, ERR_INVALID, "matcher value contains unescaped double quote: %.*s",
+                       STR_ARG(source));
+    return matcher_list_add(list, op, arena_str(list->arena, name), value, err);
 }
 
-/* The next piece before a comma outside quotes; *last at the end of the text. */
-static struct str take_piece(struct str *rest, bool *last)
+/* Returns the offset of the first comma outside quotes, or STR_NPOS.
+ *
+ * A backslash cannot escape a comma. Inside quotes it applies to the first character after the
+ * commas instead, so the quote in "\," does not close the string. */
+static size_t find_separator(struct str s)
 {
-    bool quoted = false, escaped = false;
-    for (size_t i = 0; i < rest->n; i++) {
-        switch (rest->p[i]) {
-        case ',':
-            if (!quoted) {
-                struct str piece = str_sub(*rest, 0, i);
-                *rest = str_from(*rest, i + 1);
-                return piece;
-            }
-            break; /* quoted: and the escape stays pending, as upstream has it */
-        case '"':
-            quoted = escaped ? quoted : !quoted;
-            escaped = false;
-            break;
-        case '\\':
-            escaped = !escaped;
-            break;
-        default:
-            escaped = false;
+    bool quoted = false;
+    for (size_t i = 0; i < s.n; i++) {
+        if (s.p[i] == ',' && !quoted)
+            return i;
+        quoted ^= s.p[i] == '"';
+
+        if (s.p[i] == '\\') {
+            while (quoted && i + 1 < s.n && s.p[i + 1] == ',')
+                i++;
+            if (i + 1 < s.n && s.p[i + 1] != ',')
+                i++;
         }
     }
-    *last = true;
-    return *rest;
-}
-
-static struct str repaired(struct arena *a, struct str text)
-{
-    if (utf8_valid(text))
-        return text;
-    struct buf valid = { 0 };
-    utf8_append_valid(&valid, text);
-    return arena_str_take(a, &valid);
+    return STR_NPOS;
 }
 
 bool matchers_parse_classic(struct matcher_list *list, struct str text, bool one, struct err *err)
 {
     if (one)
-        return parse_one(list, text, err);
-    struct str rest = repaired(list->arena, text);
-    if (str_starts(rest, STR("{")))
-        rest = str_from(rest, 1);
-    if (str_ends(rest, STR("}")))
-        rest.n--;
+        return parse_item(list, text, err);
 
-    for (bool last = false;;) {
-        struct str piece = take_piece(&rest, &last);
-        if (last)
-            return utf8_trim(piece).n == 0 || parse_one(list, utf8_trim(piece), err);
-        if (!parse_one(list, piece, err))
-            return false;
+    /* A list, unlike a single matcher, may contain invalid UTF-8. Such bytes become U+FFFD. */
+    if (!utf8_valid(text)) {
+        struct buf repaired = { 0 };
+        utf8_append_valid(&repaired, text);
+        text = arena_str_take(list->arena, &repaired);
     }
+
+    /* The braces need not be paired. */
+    text = str_from(text, str_starts(text, STR("{")) ? 1 : 0);
+    text.n -= str_ends(text, STR("}")) ? 1 : 0;
+
+    for (size_t comma; (comma = find_separator(text)) != STR_NPOS; text = str_from(text, comma + 1))
+        if (!parse_item(list, str_sub(text, 0, comma), err))
+            return false;
+
+    /* Only the last item may be empty, and only it loses non-ASCII white space at its ends. */
+    text = utf8_trim(text);
+    return text.n == 0 || parse_item(list, text, err);
 }

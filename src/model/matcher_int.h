@@ -19,6 +19,10 @@ typedef bool matcher_parser(struct matcher_list *list, struct str text, bool one
 MUST_CHECK matcher_parser matchers_parse_classic;
 MUST_CHECK matcher_parser matchers_parse_utf8;
 
+/* Reads the longest operator that text starts with into *op. Returns its length in bytes, or 0 if
+ * text does not start with an operator. */
+size_t match_op_parse_prefix(struct str text, enum match_op *op);
+
 /* White space (Unicode) or one of {}!=~,\"'` : ends an unquoted text, and makes a name be printed quoted. */
 bool matcher_rune_is_reserved(uint32_t r);
 

@@ -1,261 +1,214 @@
-/* The UTF-8 matcher parser: a lexer that knows columns in runes, and a grammar of one
- * function per state, in upstream's order, because the state decides what an error says.
+/* The parser for Alertmanager's UTF-8 matcher syntax:
  *
- *   U1  `at` is the end of the last token taken; peeking never moves it. Error columns depend on that.
- *   U2  A lexer error is final: the text behind it is not looked at. */
-#include "base/utf8.h"
+ *     list    = "{" items "}" | items
+ *     items   = [ matcher { "," matcher } [ "," ] ]
+ *     matcher = text ( "=" | "!=" | "=~" | "!~" ) text
+ *     text    = a run of characters that are not reserved | a double-quoted string with Go escapes
+ *
+ * White space between tokens is ignored. The grammar has no recursion, so the parser is a finite
+ * automaton over tokens, defined by the table `grammar`. A token without a transition is an error.
+ *
+ * The API returns the error messages to clients, so they use Alertmanager's wording. They
+ * start with the range of the offending token, counted in characters from 0.
+ *
+ * The syntax is described under "UTF-8 matchers" in Alertmanager's configuration reference. */
 #include "model/matcher_int.h"
 
-enum token_kind { TOKEN_END, TOKEN_OPEN, TOKEN_CLOSE, TOKEN_COMMA, TOKEN_OP, TOKEN_QUOTED, TOKEN_UNQUOTED };
-#define KIND(k) (1u << (k))
+#include "base/utf8.h"
 
-struct place {
-    size_t byte, column; /* from 0; columns count runes */
+enum token_class {
+    TOKEN_TEXT,
+    TOKEN_OPERATOR,
+    TOKEN_COMMA,
+    TOKEN_OPEN,
+    TOKEN_CLOSE,
+    TOKEN_END,
+    TOKEN_MALFORMED,
+    TOKEN_CLASSES,
 };
+
 struct token {
-    enum token_kind kind;
-    enum match_op op;
-    struct place from, to;
-};
-struct parser {
-    struct matcher_list *list;
-    struct str text;
-    struct place at;
-    bool open; /* an opening brace was there */
-    struct err *err;
+    enum token_class class;
+    struct str text;    /* a slice of the input */
+    enum match_op op;   /* for TOKEN_OPERATOR */
+    const char *defect; /* for TOKEN_MALFORMED */
 };
 
-static struct str token_text(const struct parser *p, const struct token *t)
+/* States are named after what has just been read. */
+enum state {
+    REJECTED,
+    AT_START,
+    AFTER_OPEN,
+    AFTER_NAME,
+    AFTER_OPERATOR,
+    AFTER_VALUE,
+    AFTER_COMMA,
+    AFTER_CLOSE,
+    ACCEPTED,
+};
+
+/* The table does not check that braces are paired; check_braces() does. */
+static const struct {
+    enum state next[TOKEN_CLASSES];
+    const char *expected;
+} grammar[] = {
+    /* clang-format off */
+    [AT_START] = {
+        { [TOKEN_OPEN] = AFTER_OPEN, [TOKEN_TEXT] = AFTER_NAME,
+          [TOKEN_CLOSE] = AFTER_CLOSE, [TOKEN_END] = ACCEPTED },
+        "label name" },
+    [AFTER_OPEN] = {
+        { [TOKEN_TEXT] = AFTER_NAME, [TOKEN_CLOSE] = AFTER_CLOSE, [TOKEN_END] = ACCEPTED },
+        "label name" },
+    [AFTER_NAME] = {
+        { [TOKEN_OPERATOR] = AFTER_OPERATOR },
+        "an operator such as '=', '!=', '=~' or '!~'" },
+    [AFTER_OPERATOR] = {
+        { [TOKEN_TEXT] = AFTER_VALUE },
+        "label value" },
+    [AFTER_VALUE] = {
+        { [TOKEN_COMMA] = AFTER_COMMA, [TOKEN_CLOSE] = AFTER_CLOSE, [TOKEN_END] = ACCEPTED },
+        "a comma or close brace" },
+    [AFTER_COMMA] = {
+        { [TOKEN_TEXT] = AFTER_NAME, [TOKEN_CLOSE] = AFTER_CLOSE, [TOKEN_END] = ACCEPTED },
+        "a matcher or close brace after comma" },
+    [AFTER_CLOSE] = {
+        { [TOKEN_END] = ACCEPTED },
+        "end of input" },
+    /* clang-format on */
+};
+
+/* Returns the length in bytes of the longest prefix whose characters all give `wanted`. */
+static size_t run_length(struct str s, bool (*test)(rune), bool wanted)
 {
-    return str_sub(p->text, t->from.byte, t->to.byte - t->from.byte);
+    size_t n = 0, size;
+    while (n < s.n && test(utf8_decode(str_from(s, n), &size)) == wanted)
+        n += size;
+    return n;
 }
 
-static rune rune_at(const struct parser *p, struct place at, struct place *next)
+/* Returns the first token of s, after any white space. */
+static struct token first_token(struct str s)
 {
-    size_t size;
-    rune r = utf8_decode(str_from(p->text, at.byte), &size);
-    *next = (struct place){ at.byte + size, at.column + 1 };
-    return r;
-}
+    s = str_from(s, run_length(s, rune_is_white_space, true));
+    struct token t = { .class = TOKEN_END, .text = s };
+    if (s.n == 0)
+        return t;
 
-static bool lex_error(const struct parser *p, const struct token *t, const char *what)
-{
-    return err_set(p->err, ERR_INVALID, "%zu:%zu: %.*s: %s", t->from.column, t->to.column,
-                   STR_ARG(token_text(p, t)), what);
-}
-
-static bool lex_op(const struct parser *p, struct token *t)
-{
-    char first = p->text.p[t->from.byte];
-    char second = t->to.byte < p->text.n ? p->text.p[t->to.byte] : '\0';
-    t->kind = TOKEN_OP;
-    if (first == '!' && second != '=' && second != '~') {
-        if (t->to.byte < p->text.n)
-            return lex_error(p, t, "expected one of '=~'");
-        return err_set(p->err, ERR_INVALID, "%zu:%zu: unexpected end of input, expected one of '=~'",
-                       t->from.column, t->to.column);
+    size_t length = 1;
+    if (s.p[0] == '"') {
+        while (length < s.n && s.p[length] != '"')
+            length += s.p[length] == '\\' ? 2 : 1;
+        t.class = length < s.n ? TOKEN_TEXT : TOKEN_MALFORMED;
+        t.defect = "missing end \"";
+        length++;
+    } else if (s.p[0] == ',' || s.p[0] == '{' || s.p[0] == '}') {
+        t.class = s.p[0] == ',' ? TOKEN_COMMA : s.p[0] == '{' ? TOKEN_OPEN : TOKEN_CLOSE;
+    } else if ((length = match_op_parse_prefix(s, &t.op)) > 0) {
+        t.class = TOKEN_OPERATOR;
+    } else if ((length = run_length(s, matcher_rune_is_reserved, false)) > 0) {
+        t.class = TOKEN_TEXT;
+    } else {
+        t.class = TOKEN_MALFORMED;
+        t.defect = s.p[0] == '!' ? "expected one of '=~'" : "invalid input";
+        length = 1;
     }
-    t->op = first == '!' ? MATCH_NE : MATCH_EQ;
-    if (second == '~')
-        t->op = first == '!' ? MATCH_NRE : MATCH_RE;
-    if (first == '!' || second == '~') {
-        t->to.byte++;
-        t->to.column++;
-    }
+    t.text = str_sub(s, 0, length);
+    return t;
+}
+
+/* Returns the number of characters of the input before p. */
+static size_t column_of(struct str input, const char *p)
+{
+    return utf8_count(str_of(input.p, (size_t)(p - input.p)));
+}
+
+/* Puts the range of a token before the message in err. Returns false. */
+static bool add_range(struct err *err, struct str input, const struct token *t)
+{
+    return err_wrap(err, "%zu:%zu", column_of(input, t->text.p),
+                    column_of(input, t->text.p + t->text.n));
+}
+
+/* Sets the error for a token that has no transition from the given state. Returns false. */
+static bool reject(struct str input, enum state state, const struct token *t, struct err *err)
+{
+    const char *expected = grammar[state].expected;
+    if (t->class == TOKEN_END)
+        return err_set(err, ERR_INVALID, "end of input: expected %s", expected);
+
+    if (t->class != TOKEN_MALFORMED)
+        err_set(err, ERR_INVALID, "%s%.*s: expected %s", state == AFTER_CLOSE ? "" : "unexpected ",
+                STR_ARG(t->text), expected);
+    else if (state == AT_START || state == AFTER_OPEN)
+        err_set(err, ERR_INVALID, "%.*s: %s", STR_ARG(t->text), t->defect);
+    else
+        err_set(err, ERR_INVALID, "%.*s: %s: expected %s", STR_ARG(t->text), t->defect, expected);
+    return add_range(err, input, t);
+}
+
+/* Tracks in *open whether a brace is open, and fails if the list ends without its counterpart. */
+static bool check_braces(struct str input, const struct token *t, bool *open, struct err *err)
+{
+    const char *problem = NULL;
+    if (t->class == TOKEN_CLOSE && !*open)
+        problem = "}: expected opening brace";
+    if (t->class == TOKEN_END && *open)
+        problem = "end of input: expected close brace";
+    if (problem)
+        return err_set(err, ERR_INVALID, "0:%zu: %s", column_of(input, t->text.p + t->text.n),
+                       problem);
+
+    *open = t->class == TOKEN_OPEN || (*open && t->class != TOKEN_CLOSE);
     return true;
 }
 
-static bool lex_quoted(const struct parser *p, struct token *t)
+/* Copies the contents of a TOKEN_TEXT into the arena, without quotes and escapes. */
+static bool decode_text(struct arena *a, struct str input, const struct token *t, struct str *out,
+                        struct err *err)
 {
-    t->kind = TOKEN_QUOTED;
-    bool escaped = false;
-    while (t->to.byte < p->text.n) {
-        rune r = rune_at(p, t->to, &t->to);
-        if (!escaped && r == '"')
-            return true;
-        escaped = !escaped && r == '\\';
-    }
-    return lex_error(p, t, "missing end \"");
-}
-
-static bool lex_unquoted(const struct parser *p, struct token *t)
-{
-    t->kind = TOKEN_UNQUOTED;
-    while (t->to.byte < p->text.n) {
-        struct place next;
-        if (matcher_rune_is_reserved(rune_at(p, t->to, &next)))
-            break;
-        t->to = next;
-    }
-    return true;
-}
-
-/* The token behind `at`, without taking it. False: the text is no token (error set). */
-static bool peek(const struct parser *p, struct token *t)
-{
-    struct place from = p->at, next;
-    rune r = 0;
-    for (; from.byte < p->text.n; from = next) {
-        r = rune_at(p, from, &next);
-        if (!rune_is_white_space(r))
-            break;
-    }
-    *t = (struct token){ .kind = TOKEN_END, .from = from, .to = from };
-    if (from.byte >= p->text.n)
+    if (t->text.p[0] != '"') {
+        *out = arena_str(a, t->text);
         return true;
-    t->to = next;
-    switch (r) {
-    case '{':
-        t->kind = TOKEN_OPEN;
-        return true;
-    case '}':
-        t->kind = TOKEN_CLOSE;
-        return true;
-    case ',':
-        t->kind = TOKEN_COMMA;
-        return true;
-    case '=':
-    case '!':
-        return lex_op(p, t);
-    case '"':
-        return lex_quoted(p, t);
-    default:
-        return matcher_rune_is_reserved(r) ? lex_error(p, t, "invalid input") : lex_unquoted(p, t);
     }
-}
 
-static bool suffix(const struct parser *p, const char *what)
-{
-    return err_set(p->err, ERR_INVALID, "%s: %s", p->err->text, what);
-}
-
-static bool expect_peek(const struct parser *p, unsigned kinds, struct token *t)
-{
-    if (!peek(p, t))
-        return false;
-    if (t->kind == TOKEN_END)
-        return err_set(p->err, ERR_INVALID, "end of input");
-    if ((KIND(t->kind) & kinds) == 0)
-        return err_set(p->err, ERR_INVALID, "%zu:%zu: unexpected %.*s", t->from.column, t->to.column,
-                       STR_ARG(token_text(p, t)));
-    return true;
-}
-
-static bool expect(struct parser *p, unsigned kinds, struct token *t)
-{
-    bool ok = expect_peek(p, kinds, t);
+    struct buf decoded = { 0 };
+    bool ok = go_unquote(&decoded, t->text, false) && utf8_valid(buf_view(&decoded));
+    *out = arena_str_take(a, &decoded);
     if (ok)
-        p->at = t->to;
-    return ok;
-}
-
-static bool unquote(struct parser *p, const struct token *t, struct str *out)
-{
-    struct str text = token_text(p, t);
-    if (t->kind == TOKEN_UNQUOTED) {
-        *out = arena_str(p->list->arena, text);
         return true;
-    }
-    struct buf plain = { 0 };
-    bool ok = go_unquote(&plain, text, false) && utf8_valid(buf_view(&plain));
-    *out = arena_str_take(p->list->arena, &plain);
-    return ok || lex_error(p, t, "invalid input");
-}
-
-static bool parse_matcher(struct parser *p)
-{
-    struct token t;
-    struct str name, value;
-    if (!expect(p, KIND(TOKEN_QUOTED) | KIND(TOKEN_UNQUOTED), &t))
-        return suffix(p, "expected label name");
-    if (!unquote(p, &t, &name))
-        return false;
-    if (!expect(p, KIND(TOKEN_OP), &t))
-        return suffix(p, "expected an operator such as '=', '!=', '=~' or '!~'");
-    enum match_op op = t.op;
-    if (!expect(p, KIND(TOKEN_QUOTED) | KIND(TOKEN_UNQUOTED), &t))
-        return suffix(p, "expected label value");
-    if (!unquote(p, &t, &value))
-        return false;
-    if (!matcher_list_add(p->list, op, name, value, p->err))
-        return err_wrap(p->err, "failed to create matcher");
-    return true;
-}
-
-/* Matchers up to the end of the text or the closing brace, neither of which is taken. */
-static bool parse_matchers(struct parser *p)
-{
-    for (;;) {
-        struct token t;
-        if (!parse_matcher(p))
-            return false;
-        if (!peek(p, &t))
-            return suffix(p, "expected a comma or close brace");
-        if (t.kind == TOKEN_END)
-            return true;
-        if (!expect_peek(p, KIND(TOKEN_COMMA) | KIND(TOKEN_CLOSE), &t))
-            return suffix(p, "expected a comma or close brace");
-        if (t.kind == TOKEN_CLOSE)
-            return true;
-        p->at = t.to;
-        if (!peek(p, &t))
-            return suffix(p, "expected a matcher or close brace after comma");
-        if (t.kind == TOKEN_END)
-            return true;
-        if (!expect_peek(p, KIND(TOKEN_CLOSE) | KIND(TOKEN_QUOTED) | KIND(TOKEN_UNQUOTED), &t))
-            return suffix(p, "expected a matcher or close brace after comma");
-        if (t.kind == TOKEN_CLOSE)
-            return true;
-    }
-}
-
-static bool parse_close(struct parser *p)
-{
-    struct token t;
-    bool closed = expect(p, KIND(TOKEN_CLOSE), &t);
-    if (p->open && !closed) {
-        suffix(p, "expected close brace");
-        return err_wrap(p->err, "0:%zu", p->at.column);
-    }
-    if (!p->open && closed)
-        return err_set(p->err, ERR_INVALID, "0:%zu: }: expected opening brace", p->at.column);
-    return true;
-}
-
-static bool parse_end(struct parser *p)
-{
-    struct token t;
-    if (!peek(p, &t))
-        return suffix(p, "expected end of input");
-    return t.kind == TOKEN_END || lex_error(p, &t, "expected end of input");
-}
-
-static bool parse(struct parser *p)
-{
-    struct token t;
-    if (!peek(p, &t))
-        return false;
-    if (t.kind == TOKEN_END)
-        return true;
-    p->open = t.kind == TOKEN_OPEN;
-    if (p->open) {
-        p->at = t.to;
-        if (!peek(p, &t))
-            return false;
-    }
-    if (t.kind != TOKEN_END && t.kind != TOKEN_CLOSE && !parse_matchers(p))
-        return false;
-    return parse_close(p) && parse_end(p);
+    err_set(err, ERR_INVALID, "%.*s: invalid input", STR_ARG(t->text));
+    return add_range(err, input, t);
 }
 
 bool matchers_parse_utf8(struct matcher_list *list, struct str text, bool one, struct err *err)
 {
-    struct parser p = { .list = list, .text = text, .err = err };
-    struct err saved = *err; /* err stays untouched on success: looking for a brace may set it */
-    if (!parse(&p))
-        return false;
-    *err = saved;
+    struct str rest = text, name = STR_EMPTY, value;
+    enum match_op op = MATCH_EQ;
+    bool open = false;
+
+    for (enum state state = AT_START; state != ACCEPTED;) {
+        const struct token t = first_token(rest);
+        rest = str_from(text, (size_t)(t.text.p - text.p) + t.text.n);
+        if (grammar[state].next[t.class] == REJECTED)
+            return reject(text, state, &t, err);
+        if (!check_braces(text, &t, &open, err))
+            return false;
+        state = grammar[state].next[t.class];
+
+        /* Collect the three parts of a matcher. The value completes it. */
+        if (t.class == TOKEN_OPERATOR)
+            op = t.op;
+        if (t.class == TOKEN_TEXT &&
+            !decode_text(list->arena, text, &t, state == AFTER_NAME ? &name : &value, err))
+            return false;
+        if (state == AFTER_VALUE && !matcher_list_add(list, op, name, value, err))
+            return err_wrap(err, "failed to create matcher");
+    }
+
     if (one && list->ms.n == 0)
         return err_set(err, ERR_INVALID, "no matchers");
-    return !one || list->ms.n == 1 || err_set(err, ERR_INVALID, "expected 1 matcher, found %zu", list->ms.n);
+    if (one && list->ms.n > 1)
+        return err_set(err, ERR_INVALID, "expected 1 matcher, found %zu", list->ms.n);
+    return true;
 }

@@ -55,8 +55,7 @@ static void errors_say_where_and_what(void **state)
     error_is("\xC3\xA9=\xC3\xA9 x", "4:5: unexpected x: expected a comma or close brace"); /* columns are runes */
     error_is("a=b,=", "4:5: unexpected =: expected a matcher or close brace after comma");
     error_is("a!b", "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
-    error_is("a!", "1:2: unexpected end of input, expected one of '=~': "
-                   "expected an operator such as '=', '!=', '=~' or '!~'");
+    error_is("a!", "1:2: !: expected one of '=~': expected an operator such as '=', '!=', '=~' or '!~'");
     error_is("a=\"b", "2:4: \"b: missing end \": expected label value");
     error_is("~a", "0:1: ~: invalid input");
     error_is("a=\"\\z\"", "2:6: \"\\z\": invalid input");
