@@ -1,4 +1,5 @@
-/* Histograms as values: copies, checks, comparison, bounds, walks, text. What computes is in histogram_math.c.
+/* Histograms as values: copies, comparison, bounds, walks, text. Arithmetic is in histogram_math.c and
+ * validation in histogram_check.c.
  *
  *   H1  A side's spans hold as many buckets as its array (float_histogram_check says so of outside data; walks stop at
  *       whichever ends first).
@@ -101,160 +102,6 @@ void float_histogram_from_int(struct arena *a, const struct int_histogram *h, st
         .custom_values = copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values),
         .custom_values_count = h->custom_values_count,
     };
-}
-
-/* Checks of outside data */
-
-static bool check_spans(const struct float_side *s, bool first_too, uint64_t *reach, struct err *err)
-{
-    const struct histogram_span *spans = s->spans;
-    uint64_t needed = 0;
-    *reach = 0;
-    for (size_t i = 0; i < s->spans_count; i++) {
-        if (spans[i].offset < 0 && (i > 0 || first_too))
-            return err_set(err, ERR_INVALID,
-                           "span number %zu with offset %d: histogram has a span whose offset is negative", i + 1,
-                           spans[i].offset);
-        needed += spans[i].length;
-        *reach += (uint64_t)(spans[i].offset < 0 ? 0 : spans[i].offset) + spans[i].length;
-    }
-    if (needed != s->buckets_count)
-        return err_set(err, ERR_INVALID,
-                       "spans need %llu buckets, have %zu buckets: histogram spans specify different number of "
-                       "buckets than provided",
-                       (unsigned long long)needed, s->buckets_count);
-    return true;
-}
-
-static bool check_bounds(const double *bounds, size_t count, struct err *err)
-{
-    double previous = -INFINITY;
-    for (size_t i = 0; i < count; i++) {
-        if (isnan(bounds[i]))
-            return err_set(err, ERR_INVALID, "histogram custom bounds must not be NaN");
-        if (i > 0 && bounds[i] <= previous)
-            return err_set(err, ERR_INVALID,
-                           "previous bound is %f and current is %f: histogram custom bounds must be in strictly "
-                           "increasing order",
-                           previous, bounds[i]);
-        previous = bounds[i];
-    }
-    if (previous > 0 && isinf(previous)) /* without any bound there is one bucket */
-        return err_set(err, ERR_INVALID,
-                       "last +Inf bound must not be explicitly defined: histogram custom bounds must be finite");
-    return true;
-}
-
-/* What both forms have in common, as a float histogram without arrays of buckets: the counts are each form's own. */
-static struct float_histogram layout_of(const struct int_histogram *h)
-{
-    return (struct float_histogram){
-        .schema = h->schema,
-        .zero_threshold = h->zero_threshold,
-        .zero_count = (double)h->zero_count,
-        .positive = { h->positive.spans, h->positive.spans_count, NULL, h->positive.deltas_count },
-        .negative = { h->negative.spans, h->negative.spans_count, NULL, h->negative.deltas_count },
-        .custom_values = h->custom_values,
-        .custom_values_count = h->custom_values_count,
-    };
-}
-
-static bool check_custom(const struct float_histogram *h, struct err *err)
-{
-    uint64_t reach;
-    if (!check_bounds(h->custom_values, h->custom_values_count, err) ||
-        !check_spans(&h->positive, true, &reach, err))
-        return err_wrap(err, "custom buckets");
-    if (h->custom_values_count + 1 < reach)
-        return err_set(err, ERR_INVALID,
-                       "custom buckets: only %zu custom bounds defined which is insufficient to cover total span "
-                       "length of %llu: histogram custom bounds are too few",
-                       h->custom_values_count, (unsigned long long)reach);
-    if (h->zero_count != 0)
-        return err_set(err, ERR_INVALID, "custom buckets: must have zero count of 0");
-    if (h->zero_threshold != 0)
-        return err_set(err, ERR_INVALID, "custom buckets: must have zero threshold of 0");
-    if (h->negative.spans_count > 0)
-        return err_set(err, ERR_INVALID, "custom buckets: must not have negative spans");
-    if (h->negative.buckets_count > 0)
-        return err_set(err, ERR_INVALID, "custom buckets: must not have negative buckets");
-    return true;
-}
-
-static bool check_layout(const struct float_histogram *h, struct err *err)
-{
-    uint64_t reach;
-    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        return check_custom(h, err);
-    if (!histogram_schema_is_exponential(h->schema))
-        return err_set(err, ERR_INVALID,
-                       "histogram has an invalid schema, which must be between %d and %d for exponential buckets, "
-                       "or %d for custom buckets, got schema %d",
-                       HISTOGRAM_SCHEMA_MIN, HISTOGRAM_SCHEMA_MAX, HISTOGRAM_SCHEMA_CUSTOM, h->schema);
-    if (!check_spans(&h->positive, false, &reach, err))
-        return err_wrap(err, "positive side");
-    if (!check_spans(&h->negative, false, &reach, err))
-        return err_wrap(err, "negative side");
-    if (h->custom_values_count > 0)
-        return err_set(err, ERR_INVALID, "histogram with exponential schema must not have custom bounds");
-    return true;
-}
-
-static bool check_counts(const struct float_side *s, const char *side, struct err *err)
-{
-    for (size_t i = 0; i < s->buckets_count; i++)
-        if (s->buckets[i] < 0)
-            return err_set(err, ERR_INVALID,
-                           "%s side: bucket number %zu has observation count of %g: histogram has a bucket whose "
-                           "observation count is negative",
-                           side, i + 1, s->buckets[i]);
-    return true;
-}
-
-bool float_histogram_check(const struct float_histogram *h, struct err *err)
-{
-    /* The count is not held against the sum of the buckets: rounding would make liars of honest histograms. */
-    if (!check_layout(h, err) || !check_counts(&h->negative, "negative", err))
-        return false;
-    if (h->zero_count < 0)
-        return err_set(err, ERR_INVALID,
-                       "zero bucket has observation count of %g: histogram has a bucket whose observation count is negative",
-                       h->zero_count);
-    if (h->count < 0)
-        return err_set(err, ERR_INVALID, "observation count is  %g: histogram's observation count is negative", h->count);
-    return check_counts(&h->positive, "positive", err);
-}
-
-static bool check_deltas(const struct int_side *s, const char *side, uint64_t *total, struct err *err)
-{
-    int64_t count = 0;
-    for (size_t i = 0; i < s->deltas_count; i++) {
-        if (__builtin_add_overflow(count, s->deltas[i], &count) || count < 0)
-            return err_set(err, ERR_INVALID,
-                           "%s side: bucket number %zu has observation count of %lld: histogram has a bucket whose "
-                           "observation count is negative",
-                           side, i + 1, (long long)count);
-        *total += (uint64_t)count;
-    }
-    return true;
-}
-
-bool int_histogram_check(const struct int_histogram *h, struct err *err)
-{
-    const struct float_histogram layout = layout_of(h);
-    uint64_t total = h->zero_count;
-    if (!check_layout(&layout, err) || !check_deltas(&h->negative, "negative", &total, err) ||
-        !check_deltas(&h->positive, "positive", &total, err))
-        return false;
-    bool not_counted = isnan(h->sum); /* NaN observations are counted, but in no bucket */
-    if (not_counted ? total <= h->count : total == h->count)
-        return true;
-    return err_set(err, ERR_INVALID,
-                   "%llu observations found in buckets, but the Count field is %llu: histogram's observation count "
-                   "should %s",
-                   (unsigned long long)total, (unsigned long long)h->count,
-                   not_counted ? "be at least the number of observations found in the buckets"
-                               : "equal the number of observations found in the buckets (in absence of NaN)");
 }
 
 /* Walks */
@@ -467,6 +314,17 @@ bool float_histogram_eq(const struct float_histogram *a, const struct float_hist
            a->zero_threshold == b->zero_threshold && same_bits(a->zero_count, b->zero_count) && same_bounds(a, b) &&
            same_side(&a->positive, a->positive.buckets, &b->positive, b->positive.buckets) &&
            same_side(&a->negative, a->negative.buckets, &b->negative, b->negative.buckets);
+}
+
+/* Returns a view of h that has its spans, bucket counts and custom bounds, but no observations. */
+static struct float_histogram layout_of(const struct int_histogram *h)
+{
+    return (struct float_histogram){
+        .positive = { h->positive.spans, h->positive.spans_count, NULL, h->positive.deltas_count },
+        .negative = { h->negative.spans, h->negative.spans_count, NULL, h->negative.deltas_count },
+        .custom_values = h->custom_values,
+        .custom_values_count = h->custom_values_count,
+    };
 }
 
 bool int_histogram_eq(const struct int_histogram *a, const struct int_histogram *b)
