@@ -1,10 +1,16 @@
-/* The life of an alert, which is a label set that a rule's query finds:
+/* Evaluates alerting rules. An alert is a label set that the rule's query returns. Each evaluation marks the alerts that were
+ * found and then makes one transition for every alert:
  *
- *               found                for is over             not found (and keep_firing_for is over)
- *     (nothing) -----> pending --------------------> firing ----------------------------------------> inactive --15 min--> (nothing)
- *                        |  ^                          |                                                 |
- *                        |  '-- `for` became longer ---'                          found: a new pending alert takes its place
- *                        '-- not found --> (nothing)
+ *                found               found, `for` elapsed              absent
+ *     (none) -----------> PENDING ------------------------> FIRING -------------> KEPT
+ *        ^                 |   ^                             |  ^                 |  |
+ *        |     absent      |   |                             |  '------ found ----'  |
+ *        +-----------------'   | found                       | absent, and no        | keep_firing_for
+ *        |                     |                             | keep_firing_for       | elapsed
+ *        '---- 15 minutes -- RESOLVED <----------------------+-----------------------'
+ *
+ * FIRING and KEPT also return to PENDING if a reload makes `for` longer than the alert's age. next_phase() decides the
+ * transitions and enter_phase() applies them.
  *
  * A1  Firing and inactive alerts are told to the sink, again and again; pending ones are not, but for A4. An inactive one stays for 15
  *     minutes so that whoever did not hear of its end does.
@@ -117,88 +123,131 @@ static bool candidates_of(struct rule_eval *e, const struct rule_elements *found
     return ok || err_set(err, ERR_INVALID, "vector contains metrics with the same labelset after applying alert labels");
 }
 
-static void take_candidate(struct rule *r, const struct candidate *c, rule_time now)
+/* ---- the state machine ---- */
+
+/* The states of the diagram at the top of this file. Readers see PHASE_KEPT as RULE_FIRING. */
+enum phase { PHASE_PENDING, PHASE_FIRING, PHASE_KEPT, PHASE_RESOLVED, PHASE_DELETED };
+
+static enum phase phase_of(const struct rule_alert *a)
+{
+    if (a->state == RULE_FIRING)
+        return a->keep_firing_since == RULE_NEVER ? PHASE_FIRING : PHASE_KEPT;
+    return a->state == RULE_PENDING ? PHASE_PENDING : PHASE_RESOLVED;
+}
+
+/* Returns the time from which keep_firing_for counts, for a firing alert that the query did not
+ * return. If the group skipped evaluations, the alert may have been absent since the first. */
+static rule_time absent_since(const struct rule_alert *a, const struct rule_turn *turn)
+{
+    return phase_of(a) == PHASE_KEPT ? a->keep_firing_since : turn->at - turn->slept_ns;
+}
+
+/* The transition function. Returns the phase that an alert has after this evaluation, given
+ * whether the query returned it (a->found). Changes nothing. */
+static enum phase next_phase(const struct rule_spec *spec, const struct rule_alert *a,
+                             const struct rule_turn *turn)
+{
+    bool for_elapsed = turn->at - a->active_at >= spec->for_ms * RULE_NS_PER_MS;
+    if (a->found)
+        return for_elapsed ? PHASE_FIRING : PHASE_PENDING;
+
+    switch (phase_of(a)) {
+    case PHASE_PENDING:
+        return a->resumes ? PHASE_RESOLVED : PHASE_DELETED; /* A4 */
+    case PHASE_FIRING:
+    case PHASE_KEPT:
+        if (turn->at - absent_since(a, turn) >= spec->keep_firing_ms * RULE_NS_PER_MS)
+            return PHASE_RESOLVED;
+        return for_elapsed ? PHASE_KEPT : PHASE_PENDING;
+    case PHASE_RESOLVED:
+        if (a->resumes) /* A4: its end is sent only once */
+            return a->last_sent_at == RULE_NEVER ? PHASE_RESOLVED : PHASE_DELETED;
+        return turn->at - a->resolved_at > INACTIVE_KEPT_NS ? PHASE_DELETED : PHASE_RESOLVED;
+    case PHASE_DELETED:
+        break;
+    }
+    return PHASE_DELETED;
+}
+
+/* Performs the entry action of a phase that differs from the alert's current one. Entering
+ * PHASE_DELETED frees the alert; the caller removes it from r->active.v. */
+static void enter_phase(struct rule *r, struct rule_alert *a, enum phase phase,
+                        const struct rule_turn *turn)
+{
+    switch (phase) {
+    case PHASE_PENDING:
+        a->state = RULE_PENDING;
+        a->fired_at = a->last_sent_at = a->keep_firing_since = RULE_NEVER;
+        break;
+    case PHASE_FIRING:
+        if (a->state == RULE_PENDING)
+            a->fired_at = turn->at;
+        a->state = RULE_FIRING;
+        a->keep_firing_since = RULE_NEVER;
+        a->resumes = false;
+        break;
+    case PHASE_KEPT:
+        a->keep_firing_since = absent_since(a, turn);
+        break;
+    case PHASE_RESOLVED:
+        a->state = RULE_INACTIVE;
+        a->resolved_at = turn->at;
+        break;
+    case PHASE_DELETED:
+        map64_remove(&r->active.by_key, a->key);
+        alert_free(a);
+        break;
+    }
+}
+
+/* Records that the query returned a label set. If it has no alert, or only a resolved one, a new
+ * pending alert starts. The caller holds the group's lock. */
+static void mark_found(struct rule *r, const struct candidate *c, rule_time now)
 {
     struct rule_alert *a = alerting_find(r, c->key);
+    bool starts = !a || phase_of(a) == PHASE_RESOLVED;
+
     if (!a) {
         a = alerting_add(r, c->key, c->labels, c->annotations);
-        a->active_at = now;
-        a->resumes = now < r->resumes_until;
-    } else if (a->state == RULE_INACTIVE) {
+    } else if (starts) {
         labels_free(a->annotations);
         *a = pending(c->key, a->labels, c->annotations);
-        a->active_at = now;
-        a->resumes = now < r->resumes_until;
     } else if (!labels_eq(a->annotations, c->annotations)) {
         labels_free(a->annotations);
         a->annotations = labels_dup(c->annotations);
+    }
+
+    if (starts) {
+        a->active_at = now;
+        a->resumes = now < r->resumes_until;
     }
     a->value = c->v;
     a->found = true;
 }
 
-/* ---- from one state to the next ---- */
-
-static bool keeps_firing(const struct rule *r, struct rule_alert *a, const struct rule_turn *turn)
+/* Makes one transition for every alert of the rule, and returns how many are then pending or
+ * firing. The alerts keep their order. The caller holds the group's lock. */
+static size_t advance_alerts(struct rule *r, const struct rule_turn *turn)
 {
-    if (a->state != RULE_FIRING || r->spec.keep_firing_ms <= 0)
-        return false;
-    if (a->keep_firing_since == RULE_NEVER)
-        a->keep_firing_since = turn->at - turn->slept_ns;
-    return turn->at - a->keep_firing_since < r->spec.keep_firing_ms * RULE_NS_PER_MS;
-}
+    size_t remaining = 0, active = 0;
+    for (size_t i = 0; i < r->active.n; i++) {
+        struct rule_alert *a = r->active.v[i];
+        enum phase next = next_phase(&r->spec, a, turn);
+        a->found = false;
+        if (next != phase_of(a))
+            enter_phase(r, a, next, turn);
+        if (next == PHASE_DELETED)
+            continue;
 
-/* The only place that changes a state. False: the alert is to be forgotten. */
-static bool alert_step(const struct rule *r, struct rule_alert *a, const struct rule_turn *turn)
-{
-    rule_time now = turn->at;
-    int64_t for_ns = r->spec.for_ms * RULE_NS_PER_MS;
-    bool found = a->found;
-    ASSERT(!found || a->state != RULE_INACTIVE); /* a pending one has taken its place */
-    a->found = false;
-    if (found) {
-        a->keep_firing_since = RULE_NEVER;
-    } else if (!keeps_firing(r, a, turn)) {
-        bool forgotten = (a->resumes ? a->last_sent_at != RULE_NEVER : a->state == RULE_PENDING) || /* A4 */
-                         (a->resolved_at != RULE_NEVER && now - a->resolved_at > INACTIVE_KEPT_NS);
-        if (a->state != RULE_INACTIVE)
-            a->resolved_at = now;
-        a->state = RULE_INACTIVE;
-        return !forgotten;
+        ASSERT(phase_of(a) == next);
+        r->active.v[remaining++] = a;
+        active += next != PHASE_RESOLVED;
     }
-    if (a->state == RULE_PENDING && now - a->active_at >= for_ns) {
-        a->state = RULE_FIRING;
-        a->fired_at = now;
-        a->resumes = false;
-    }
-    if (a->state == RULE_FIRING && now - a->active_at < for_ns) {
-        a->state = RULE_PENDING;
-        a->fired_at = a->last_sent_at = a->keep_firing_since = RULE_NEVER;
-    }
-    return true;
-}
-
-/* How many are pending or firing now. */
-static size_t step_all(struct rule *r, const struct rule_turn *turn)
-{
-    struct active_alerts *set = &r->active;
-    size_t kept = 0, active = 0;
-    for (size_t i = 0; i < set->n; i++) {
-        struct rule_alert *a = set->v[i];
-        if (alert_step(r, a, turn)) {
-            active += a->state != RULE_INACTIVE;
-            set->v[kept++] = a;
-        } else {
-            map64_remove(&set->by_key, a->key);
-            alert_free(a);
-        }
-    }
-    set->n = kept;
-    ASSERT(set->by_key.count == set->n);
+    r->active.n = remaining;
     return active;
 }
 
-/* ---- telling ---- */
+/* ---- sending ---- */
 
 /* Of what is told: two evaluations or deliveries may fail. */
 static int64_t lifetime_ns(const struct rule_eval *e)
@@ -337,8 +386,8 @@ bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found, s
         r->resumes_until = now + lifetime_ns(e);
     lock_take(&e->group->lock);
     for (size_t i = 0; i < found->n; i++)
-        take_candidate(r, &c[i], now);
-    size_t active = step_all(r, e->turn);
+        mark_found(r, &c[i], now);
+    size_t active = advance_alerts(r, e->turn);
     lock_give(&e->group->lock);
     e->samples = r->restored ? 2 * active : 0;
     if (limit && active > limit) {
