@@ -1,514 +1,437 @@
-/* The lexer. One pass over the bytes with three modes: top level, inside {} and inside []; each character is looked at
- * once. Numbers follow upstream's scanner step by step, because what it refuses is visible to users.
+/* The PromQL lexer.
  *
- * L1  Tokens ascend and do not overlap; the last is T_EOF or T_ERROR.
- * Bounds: the caller has bounded the text (PROMQL_TEXT_MAX). */
+ * PromQL has a different vocabulary inside {} and inside []. For example, `on` is a keyword in an
+ * expression but a label name between braces, and a colon is part of a metric name in an
+ * expression but a separator between brackets. The lexer calls these regions scopes. They do not
+ * nest, so the current scope and the number of open parentheses are its whole state.
+ *
+ * The first byte of a token selects its class: string, number, word or symbol. Symbols and
+ * keywords are table entries that list the scopes in which they exist. For numbers and durations
+ * the lexer only determines the extent and the kind; the parser computes the value.
+ *
+ * The language is described in "Querying basics" in the Prometheus manual. */
 #include "promql/lex_int.h"
 
+#include "base/mem.h"
 #include "base/utf8.h"
 
-#define END_OF_TEXT (-1)
+enum scope {
+    IN_EXPR = 1,
+    IN_MATCHERS = 2, /* between { and } */
+    IN_RANGE = 4,    /* after [, up to the colon of a subquery or ] */
+    IN_STEP = 8,     /* between the colon of a subquery and ] */
+
+    IN_BRACKETS = IN_RANGE | IN_STEP,
+    IN_ARITHMETIC = IN_EXPR | IN_BRACKETS,
+};
+
+struct symbol {
+    struct str text;
+    enum token_kind kind;
+    enum scope valid_in;
+    enum scope enters; /* 0 if the scope does not change */
+    const char *error; /* for T_ERROR: a misplaced symbol that has its own message */
+};
+
+/* The first entry that matches is used, so a symbol must precede its own prefixes. */
+/* clang-format off */
+#define SYMBOL(text, kind, scopes)          { STR_INIT(text), kind, scopes, 0, NULL }
+#define DELIMITER(text, kind, scopes, next) { STR_INIT(text), kind, scopes, next, NULL }
+#define MISPLACED(text, scopes, error)      { STR_INIT(text), T_ERROR, scopes, 0, error }
+static const struct symbol symbols[] = {
+    SYMBOL("(",  T_LPAREN,     IN_ARITHMETIC),
+    SYMBOL(")",  T_RPAREN,     IN_ARITHMETIC),
+    SYMBOL(",",  T_COMMA,      IN_ARITHMETIC | IN_MATCHERS),
+    DELIMITER("{", T_LBRACE,   IN_EXPR,     IN_MATCHERS),
+    DELIMITER("}", T_RBRACE,   IN_MATCHERS, IN_EXPR),
+    DELIMITER("[", T_LBRACKET, IN_EXPR,     IN_RANGE),
+    DELIMITER(":", T_COLON,    IN_RANGE,    IN_STEP),
+    DELIMITER("]", T_RBRACKET, IN_BRACKETS, IN_EXPR),
+    MISPLACED("=~", IN_EXPR,     "unexpected character after '=': '~'"),
+    MISPLACED("]",  IN_EXPR,     "unexpected right bracket ']'"),
+    MISPLACED("{",  IN_MATCHERS, "unexpected left brace '{'"),
+    MISPLACED("[",  IN_BRACKETS, "unexpected left bracket '['"),
+    MISPLACED(":",  IN_STEP,     "unexpected repeated colon in duration expression"),
+    SYMBOL("=~", T_EQL_REGEX,  IN_MATCHERS),
+    SYMBOL("!~", T_NEQ_REGEX,  IN_MATCHERS),
+    SYMBOL("!=", T_NEQ,        IN_EXPR | IN_MATCHERS),
+    SYMBOL("==", T_EQLC,       IN_EXPR),
+    SYMBOL("=",  T_ASSIGN,     IN_EXPR | IN_MATCHERS),
+    SYMBOL("+",  T_ADD,        IN_ARITHMETIC),
+    SYMBOL("-",  T_SUB,        IN_ARITHMETIC),
+    SYMBOL("*",  T_MUL,        IN_ARITHMETIC),
+    SYMBOL("/",  T_DIV,        IN_ARITHMETIC),
+    SYMBOL("%",  T_MOD,        IN_ARITHMETIC),
+    SYMBOL("^",  T_POW,        IN_ARITHMETIC),
+    SYMBOL("<=", T_LTE,        IN_EXPR),
+    SYMBOL("</", T_TRIM_UPPER, IN_EXPR),
+    SYMBOL("<",  T_LSS,        IN_EXPR),
+    SYMBOL(">=", T_GTE,        IN_EXPR),
+    SYMBOL(">/", T_TRIM_LOWER, IN_EXPR),
+    SYMBOL(">",  T_GTR,        IN_EXPR),
+    SYMBOL("@",  T_AT,         IN_EXPR),
+};
+/* clang-format on */
+
+/* Keywords are case-insensitive. All of them exist in IN_EXPR and none in IN_MATCHERS. */
+static const struct keyword {
+    struct str text;
+    enum token_kind kind;
+    enum {
+        PLAIN,
+        BEFORE_PAREN, /* an ordinary identifier unless "(" follows */
+        IN_DURATIONS, /* also valid between brackets */
+    } usage;
+} keywords[] = {
+    { STR_INIT("anchored"), T_ANCHORED, PLAIN },
+    { STR_INIT("and"), T_AND, PLAIN },
+    { STR_INIT("atan2"), T_ATAN2, PLAIN },
+    { STR_INIT("avg"), T_AVG, PLAIN },
+    { STR_INIT("bool"), T_BOOL, PLAIN },
+    { STR_INIT("bottomk"), T_BOTTOMK, PLAIN },
+    { STR_INIT("by"), T_BY, PLAIN },
+    { STR_INIT("count"), T_COUNT, PLAIN },
+    { STR_INIT("count_values"), T_COUNT_VALUES, PLAIN },
+    { STR_INIT("end"), T_END, PLAIN },
+    { STR_INIT("fill"), T_FILL, BEFORE_PAREN },
+    { STR_INIT("fill_left"), T_FILL_LEFT, BEFORE_PAREN },
+    { STR_INIT("fill_right"), T_FILL_RIGHT, BEFORE_PAREN },
+    { STR_INIT("group"), T_GROUP, PLAIN },
+    { STR_INIT("group_left"), T_GROUP_LEFT, PLAIN },
+    { STR_INIT("group_right"), T_GROUP_RIGHT, PLAIN },
+    { STR_INIT("ignoring"), T_IGNORING, PLAIN },
+    { STR_INIT("inf"), T_NUMBER, PLAIN },
+    { STR_INIT("limit_ratio"), T_LIMIT_RATIO, PLAIN },
+    { STR_INIT("limitk"), T_LIMITK, PLAIN },
+    { STR_INIT("max"), T_MAX, PLAIN },
+    { STR_INIT("max_of"), T_MAX_OF, IN_DURATIONS },
+    { STR_INIT("min"), T_MIN, PLAIN },
+    { STR_INIT("min_of"), T_MIN_OF, IN_DURATIONS },
+    { STR_INIT("nan"), T_NUMBER, PLAIN },
+    { STR_INIT("offset"), T_OFFSET, PLAIN },
+    { STR_INIT("on"), T_ON, PLAIN },
+    { STR_INIT("or"), T_OR, PLAIN },
+    { STR_INIT("quantile"), T_QUANTILE, PLAIN },
+    { STR_INIT("range"), T_RANGE, IN_DURATIONS },
+    { STR_INIT("smoothed"), T_SMOOTHED, PLAIN },
+    { STR_INIT("start"), T_START, PLAIN },
+    { STR_INIT("stddev"), T_STDDEV, PLAIN },
+    { STR_INIT("stdvar"), T_STDVAR, PLAIN },
+    { STR_INIT("step"), T_STEP, IN_DURATIONS },
+    { STR_INIT("sum"), T_SUM, PLAIN },
+    { STR_INIT("topk"), T_TOPK, PLAIN },
+    { STR_INIT("unless"), T_UNLESS, PLAIN },
+    { STR_INIT("without"), T_WITHOUT, PLAIN },
+};
 
 struct lexer {
-    struct arena *a;
-    struct str text;
-    size_t start, pos;
-    struct tokens *out;
-    int parens;
-    bool bracket, colon, number_seen, brace;
-    bool failed;
+    struct arena *arena;
+    enum scope scope;
+    size_t open_parens;
+    enum token_kind previous;
+    struct buf decoded; /* scratch space for the value of a string */
 };
 
-static const struct {
-    struct str word;
-    enum token_kind kind;
-} keywords[] = {
-    { STR_INIT("and"), T_AND }, { STR_INIT("or"), T_OR }, { STR_INIT("unless"), T_UNLESS }, { STR_INIT("atan2"), T_ATAN2 },
-    { STR_INIT("sum"), T_SUM }, { STR_INIT("avg"), T_AVG }, { STR_INIT("count"), T_COUNT }, { STR_INIT("min"), T_MIN },
-    { STR_INIT("max"), T_MAX }, { STR_INIT("group"), T_GROUP }, { STR_INIT("stddev"), T_STDDEV },
-    { STR_INIT("stdvar"), T_STDVAR }, { STR_INIT("topk"), T_TOPK }, { STR_INIT("bottomk"), T_BOTTOMK },
-    { STR_INIT("count_values"), T_COUNT_VALUES }, { STR_INIT("quantile"), T_QUANTILE }, { STR_INIT("limitk"), T_LIMITK },
-    { STR_INIT("limit_ratio"), T_LIMIT_RATIO },
-    { STR_INIT("offset"), T_OFFSET }, { STR_INIT("smoothed"), T_SMOOTHED }, { STR_INIT("anchored"), T_ANCHORED },
-    { STR_INIT("by"), T_BY }, { STR_INIT("without"), T_WITHOUT }, { STR_INIT("on"), T_ON },
-    { STR_INIT("ignoring"), T_IGNORING }, { STR_INIT("group_left"), T_GROUP_LEFT },
-    { STR_INIT("group_right"), T_GROUP_RIGHT }, { STR_INIT("fill"), T_FILL }, { STR_INIT("fill_left"), T_FILL_LEFT },
-    { STR_INIT("fill_right"), T_FILL_RIGHT }, { STR_INIT("bool"), T_BOOL },
-    { STR_INIT("start"), T_START }, { STR_INIT("end"), T_END }, { STR_INIT("step"), T_STEP },
-    { STR_INIT("range"), T_RANGE }, { STR_INIT("max_of"), T_MAX_OF }, { STR_INIT("min_of"), T_MIN_OF },
-    { STR_INIT("inf"), T_NUMBER }, { STR_INIT("nan"), T_NUMBER },
-};
+/* Returns the byte at offset i, or NUL beyond the end. */
+static char byte_at(struct str s, size_t i)
+{
+    return i < s.n ? s.p[i] : '\0';
+}
 
-static int peek(const struct lexer *l)
-{
-    return l->pos < l->text.n ? (unsigned char)l->text.p[l->pos] : END_OF_TEXT;
-}
-static bool is_digit(int c)
-{
-    return c >= '0' && c <= '9';
-}
-static bool is_alpha(int c)
-{
-    return c == '_' || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-static bool is_alnum(int c)
-{
-    return is_alpha(c) || is_digit(c);
-}
-static bool is_space(int c)
+static bool is_blank(char c)
 {
     return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
-static bool in_set(const struct lexer *l, const char *set)
+
+static bool is_word_byte(char c)
 {
-    int c = peek(l);
-    return c > 0 && strchr(set, c) != NULL;
-}
-static bool accept_one(struct lexer *l, const char *set)
-{
-    if (!in_set(l, set))
-        return false;
-    l->pos++;
-    return true;
+    return c == '_' || ascii_is_alnum(c);
 }
 
-static void push(struct lexer *l, enum token_kind kind, struct str text)
+/* Returns the number of bytes of white space and comments at the start of s. */
+static size_t filler_length(struct str s)
 {
-    struct tokens *o = l->out;
-    ARENA_RESERVE(l->a, o->v, o->capacity, o->n + 1);
-    o->v[o->n++] = (struct token){ kind, (uint32_t)l->start, (uint32_t)l->pos, text };
-    l->start = l->pos;
+    bool in_comment = false;
+    size_t n = 0;
+    for (; n < s.n; n++) {
+        char c = s.p[n];
+        in_comment = c == '#' || (in_comment && c != '\n' && c != '\r');
+        if (!in_comment && !is_blank(c))
+            break;
+    }
+    return n;
 }
-static void emit(struct lexer *l, enum token_kind kind)
+
+/* The scan_* functions below receive the unread input, which starts with a token of their class.
+ * They return that token without its position. */
+
+static struct token token_of(enum token_kind kind, struct str input, size_t length)
 {
-    push(l, kind, str_of(l->text.p + l->start, l->pos - l->start));
+    struct str text = str_of(input.p, length);
+    return (struct token){ .kind = kind, .text = text, .value = text };
 }
-/* Always false. */
-static bool PRINTF_LIKE(2, 3) fail(struct lexer *l, const char *fmt, ...)
+
+static struct token PRINTF_LIKE(2, 3) error_token(struct lexer *lx, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    struct str text = arena_vprintf(l->a, fmt, ap);
+    struct str message = arena_vprintf(lx->arena, fmt, ap);
     va_end(ap);
-    push(l, T_ERROR, text);
-    l->failed = true;
-    return false;
-}
-/* The character at byte `at` as Go's %q of a rune. */
-static struct str quoted_rune(struct lexer *l, size_t at)
-{
-    if (at >= l->text.n)
-        return STR("'\xef\xbf\xbd'"); /* upstream's end marker is no valid rune */
-    struct buf b = { 0 };
-    go_quote_rune(&b, str_from(l->text, at));
-    return arena_str_take(l->a, &b);
-}
-#define RUNE_AT(l, at) STR_ARG(quoted_rune((l), (at)))
-
-static bool scan_number(struct lexer *l)
-{
-    size_t initial = l->pos;
-    const char *digits = "0123456789", *body = "0123456789._eE";
-    bool hex = false, dot = false, exponent = false;
-    if (accept_one(l, "0") && accept_one(l, "xX")) {
-        accept_one(l, "_");
-        digits = "0123456789abcdefABCDEF";
-        body = "0123456789abcdefABCDEF._";
-        hex = true;
-    }
-    accept_one(l, ".");
-    accept_one(l, digits);
-    while (in_set(l, body)) {
-        if (accept_one(l, ".")) {
-            if (dot || accept_one(l, "_.") || hex)
-                return false;
-            dot = true;
-        } else if (accept_one(l, "eE")) {
-            if (exponent)
-                return false;
-            exponent = true;
-            accept_one(l, "+-");
-            if (accept_one(l, "._eE") || peek(l) == END_OF_TEXT)
-                return false;
-        } else if (accept_one(l, "_")) {
-            if (accept_one(l, "._eE") || peek(l) == END_OF_TEXT)
-                return false;
-        } else {
-            while (accept_one(l, digits))
-                continue;
-        }
-    }
-    return l->pos != initial && !is_alnum(peek(l));
+    return token_of(T_ERROR, message, message.n);
 }
 
-static bool rest_of_duration(struct lexer *l)
-{
-    if (!accept_one(l, "smhdwy"))
-        return false;
-    accept_one(l, "s");
-    while (accept_one(l, "0123456789")) {
-        while (accept_one(l, "0123456789"))
-            continue;
-        if (!accept_one(l, "smhdw"))
-            return false;
-        accept_one(l, "s");
-    }
-    bool ends = !is_alnum(peek(l));
-    l->pos += !ends; /* what follows shows in the error */
-    return ends;
-}
-
-static void lex_number(struct lexer *l)
-{
-    if (scan_number(l))
-        emit(l, T_NUMBER);
-    else if (rest_of_duration(l))
-        emit(l, T_DURATION);
-    else
-        fail(l, "bad number or duration syntax: %s", go_quoted(str_sub(l->text, l->start, l->pos - l->start)).text);
-}
-
-/* Go's %#U of the character at the cursor. */
-static struct str named_rune(struct lexer *l)
+/* Returns the first character of a non-empty text in single quotes. */
+static const char *quote_character(struct lexer *lx, struct str s)
 {
     size_t size;
-    rune r = utf8_decode(str_from(l->text, l->pos), &size);
-    if (!rune_is_printable(r))
-        return arena_printf(l->a, "U+%04X", (unsigned)r);
-    return arena_printf(l->a, "U+%04X '%.*s'", (unsigned)r, (int)size, l->text.p + l->pos);
+    (void)utf8_decode(s, &size);
+    struct buf quoted = { 0 };
+    go_quote_rune(&quoted, str_of(s.p, size));
+    return arena_str_take(lx->arena, &quoted).p;
 }
 
-/* After the backslash. False: failed. */
-static bool lex_escape(struct lexer *l, char quote)
+/* Returns the error for input that starts no token in the current scope. */
+static struct token unexpected_character(struct lexer *lx, struct str input)
 {
-    int c = peek(l), digits = 0;
-    uint32_t base = 16, max = 0x10FFFF, v = 0;
-    if (c == END_OF_TEXT)
-        return fail(l, "escape sequence not terminated");
-    if ((c && strchr("abfnrtv\\", c)) || c == quote)
-        return l->pos++, true;
-    if (c >= '0' && c <= '7') {
-        digits = 3;
-        base = 8;
-        max = 255;
-    } else if (c == 'x' || c == 'u' || c == 'U') {
-        digits = c == 'x' ? 2 : c == 'u' ? 4 : 8;
-        max = c == 'x' ? 255 : max;
-        l->pos++;
-    } else {
-        return fail(l, "unknown escape sequence %.*s", STR_ARG(named_rune(l)));
-    }
-    for (; digits > 0; digits--, l->pos++) {
-        c = peek(l);
-        int d = c == END_OF_TEXT ? -1 : ascii_xdigit_value((char)c);
-        if (c == END_OF_TEXT)
-            return fail(l, "escape sequence not terminated");
-        if (d < 0 || (uint32_t)d >= base)
-            return fail(l, "illegal character %.*s in escape sequence", STR_ARG(named_rune(l)));
-        v = v * base + (uint32_t)d;
-    }
-    if (v > max || (v >= 0xD800 && v < 0xE000))
-        return fail(l, "escape sequence is an invalid Unicode code point");
-    return true;
+    if (lx->scope & IN_BRACKETS)
+        return error_token(lx, "unexpected character in duration expression: %s",
+                           quote_character(lx, input));
+
+    bool after_bang = input.p[0] == '!' && input.n > 1;
+    return error_token(lx, "unexpected character%s%s: %s", after_bang ? " after '!'" : "",
+                       lx->scope == IN_MATCHERS ? " inside braces" : "",
+                       quote_character(lx, str_from(input, after_bang ? 1 : 0)));
 }
 
-static void lex_string(struct lexer *l, char quote)
+static struct token scan_symbol(struct lexer *lx, struct str input)
 {
-    l->pos++;
-    for (;;) {
-        int c = peek(l);
-        if (c == END_OF_TEXT || (c == '\n' && quote != '`')) {
-            fail(l, quote == '`' ? "unterminated raw string" : "unterminated quoted string");
-            return;
-        }
-        if (c == '\\' && quote != '`') {
-            l->pos++;
-            if (!lex_escape(l, quote))
-                return;
+    for (const struct symbol *s = symbols; s < symbols + ARRAY_LEN(symbols); s++) {
+        if (s->text.p[0] != input.p[0] || !(s->valid_in & lx->scope) || !str_starts(input, s->text))
             continue;
-        }
-        if (c >= 0x80) {
-            size_t size;
-            rune r = utf8_decode(str_from(l->text, l->pos), &size);
-            if (r == RUNE_ERROR && size == 1) {
-                fail(l, "invalid UTF-8 rune");
-                return;
-            }
-            l->pos += size;
-            continue;
-        }
-        l->pos++;
-        if (c == quote)
+        if (s->kind == T_ERROR)
+            return error_token(lx, "%s", s->error);
+        if (s->kind == T_RPAREN && lx->open_parens == 0)
+            return error_token(lx, "unexpected right parenthesis ')'");
+
+        lx->open_parens += s->kind == T_LPAREN;
+        lx->open_parens -= s->kind == T_RPAREN;
+        if (s->enters)
+            lx->scope = s->enters;
+        return token_of(s->kind, input, s->text.n);
+    }
+    return unexpected_character(lx, input);
+}
+
+static const struct keyword *find_keyword(struct str word)
+{
+    for (const struct keyword *k = keywords; k < keywords + ARRAY_LEN(keywords); k++)
+        if (k->text.n == word.n && str_eq_nocase(k->text, word))
+            return k;
+    return NULL;
+}
+
+static struct token scan_word(struct lexer *lx, struct str input)
+{
+    size_t n = 0;
+    enum token_kind kind = T_IDENTIFIER;
+    for (; n < input.n; n++) {
+        if (input.p[n] == ':' && lx->scope == IN_EXPR)
+            kind = T_METRIC_IDENTIFIER;
+        else if (!is_word_byte(input.p[n]))
             break;
     }
-    emit(l, T_STRING);
+
+    const struct keyword *k = lx->scope == IN_MATCHERS ? NULL : find_keyword(str_of(input.p, n));
+    if ((lx->scope & IN_BRACKETS) && (!k || k->usage != IN_DURATIONS))
+        return unexpected_character(lx, input);
+    if (k && k->usage == BEFORE_PAREN) {
+        size_t next = n;
+        while (is_blank(byte_at(input, next)))
+            next++;
+        if (byte_at(input, next) != '(')
+            k = NULL;
+    }
+    return token_of(k ? k->kind : kind, input, n);
 }
 
-static void lex_word(struct lexer *l)
+/* Returns the offset after the digits that start at offset i, or i if there are none. A single
+ * underscore may separate two digits. */
+static size_t skip_digits(struct str s, size_t i, bool (*is_digit)(char))
 {
-    bool has_colon = false;
-    while (is_alnum(peek(l)) || peek(l) == ':') {
-        has_colon |= peek(l) == ':';
-        l->pos++;
-    }
-    struct str word = str_of(l->text.p + l->start, l->pos - l->start);
-    for (size_t i = 0; i < ARRAY_LEN(keywords) && !has_colon; i++) {
-        if (!str_eq_nocase(word, keywords[i].word))
-            continue;
-        enum token_kind k = keywords[i].kind;
-        if (k == T_FILL || k == T_FILL_LEFT || k == T_FILL_RIGHT) {
-            size_t at = l->pos;
-            while (at < l->text.n && is_space((unsigned char)l->text.p[at]))
-                at++;
-            if (at >= l->text.n || l->text.p[at] != '(')
-                break;
-        }
-        emit(l, k);
-        return;
-    }
-    emit(l, has_colon ? T_METRIC_IDENTIFIER : T_IDENTIFIER);
+    while (is_digit(byte_at(s, i)))
+        i += byte_at(s, i + 1) == '_' && is_digit(byte_at(s, i + 2)) ? 2 : 1;
+    return i;
 }
 
-/* Skips white space and comments. */
-static void skip_space(struct lexer *l)
+/* Returns the length of the longest prefix of s that is a number:
+ *
+ *     "0x" ["_"] hex-digits
+ *     [digits] ["." [digits]] ["e" [sign] digits]
+ *
+ * The caller has checked that s starts with a digit, or with a point and a digit. */
+static size_t number_length(struct str s)
 {
-    for (;;) {
-        int c = peek(l);
-        if (is_space(c)) {
-            l->pos++;
-        } else if (c == '#') {
-            while (peek(l) != END_OF_TEXT && peek(l) != '\n' && peek(l) != '\r')
-                l->pos++;
-        } else {
-            break;
-        }
+    if (s.p[0] == '0' && ascii_lower(byte_at(s, 1)) == 'x') {
+        size_t first = byte_at(s, 2) == '_' ? 3 : 2;
+        if (ascii_is_xdigit(byte_at(s, first)))
+            return skip_digits(s, first, ascii_is_xdigit);
     }
-    l->start = l->pos;
+
+    size_t n = skip_digits(s, 0, ascii_is_digit);
+    if (byte_at(s, n) == '.')
+        n = skip_digits(s, n + 1, ascii_is_digit);
+    if (ascii_lower(byte_at(s, n)) == 'e') {
+        size_t first = byte_at(s, n + 1) == '+' || byte_at(s, n + 1) == '-' ? n + 2 : n + 1;
+        if (ascii_is_digit(byte_at(s, first)))
+            n = skip_digits(s, first, ascii_is_digit);
+    }
+    return n;
 }
 
-static void one(struct lexer *l, enum token_kind kind)
+/* A numeric token is a number and the suffix that touches it. A suffix that starts with a time
+ * unit makes the token a duration, and duration_parse() validates the rest of it later. */
+static struct token scan_numeric(struct lexer *lx, struct str input)
 {
-    l->pos++;
-    emit(l, kind);
-}
-static void two(struct lexer *l, enum token_kind kind)
-{
-    l->pos += 2;
-    emit(l, kind);
-}
-static int second(const struct lexer *l)
-{
-    return l->pos + 1 < l->text.n ? (unsigned char)l->text.p[l->pos + 1] : END_OF_TEXT;
-}
-
-static bool lex_arithmetic(struct lexer *l, int c)
-{
-    switch (c) {
-    case ',': one(l, T_COMMA); return true;
-    case '+': one(l, T_ADD); return true;
-    case '-': one(l, T_SUB); return true;
-    case '*': one(l, T_MUL); return true;
-    case '/': one(l, T_DIV); return true;
-    case '%': one(l, T_MOD); return true;
-    case '^': one(l, T_POW); return true;
-    case '(':
-        l->parens++;
-        one(l, T_LPAREN);
-        return true;
-    case ')':
-        if (--l->parens >= 0)
-            return one(l, T_RPAREN), true;
-        l->start = ++l->pos; /* upstream points behind it */
-        return !fail(l, "unexpected right parenthesis ')'");
-    default: return false;
-    }
-}
-
-static void lex_top(struct lexer *l)
-{
-    int c = peek(l), d = second(l);
-    if (lex_arithmetic(l, c))
-        return;
-    switch (c) {
-    case END_OF_TEXT:
-        if (l->parens != 0)
-            fail(l, "unclosed left parenthesis");
-        else
-            emit(l, T_EOF);
-        return;
-    case '=':
-        if (d == '=')
-            two(l, T_EQLC);
-        else if (d == '~')
-            fail(l, "unexpected character after '=': '~'");
-        else
-            one(l, T_ASSIGN);
-        return;
-    case '!':
-        if (d == '=')
-            two(l, T_NEQ);
-        else
-            fail(l, "unexpected character after '!': %.*s", RUNE_AT(l, l->pos + 1));
-        return;
-    case '<':
-        d == '=' ? two(l, T_LTE) : d == '/' ? two(l, T_TRIM_UPPER) : one(l, T_LSS);
-        return;
-    case '>':
-        d == '=' ? two(l, T_GTE) : d == '/' ? two(l, T_TRIM_LOWER) : one(l, T_GTR);
-        return;
-    case '"':
-    case '\'':
-    case '`': lex_string(l, (char)c); return;
-    case '{':
-        l->brace = true;
-        one(l, T_LBRACE);
-        return;
-    case '[':
-        l->bracket = true;
-        l->colon = l->number_seen = false;
-        one(l, T_LBRACKET);
-        return;
-    case ']': fail(l, "unexpected right bracket ']'"); return;
-    case '@': one(l, T_AT); return;
-    default: break;
-    }
-    if (is_digit(c) || (c == '.' && is_digit(d)))
-        lex_number(l);
-    else if (is_alpha(c) || c == ':')
-        lex_word(l);
-    else
-        fail(l, "unexpected character: %.*s", RUNE_AT(l, l->pos));
-}
-
-static void lex_braces(struct lexer *l)
-{
-    int c = peek(l), d = second(l);
-    switch (c) {
-    case END_OF_TEXT: fail(l, "unexpected end of input inside braces"); return;
-    case ',': one(l, T_COMMA); return;
-    case '"':
-    case '\'':
-    case '`': lex_string(l, (char)c); return;
-    case '=': d == '~' ? two(l, T_EQL_REGEX) : one(l, T_ASSIGN); return;
-    case '!':
-        if (d == '~' || d == '=')
-            two(l, d == '=' ? T_NEQ : T_NEQ_REGEX);
-        else
-            fail(l, "unexpected character after '!' inside braces: %.*s", RUNE_AT(l, l->pos + 1));
-        return;
-    case '{': fail(l, "unexpected left brace '{'"); return;
-    case '}':
-        l->brace = false;
-        one(l, T_RBRACE);
-        return;
-    default: break;
-    }
-    if (!is_alpha(c)) {
-        fail(l, "unexpected character inside braces: %.*s", RUNE_AT(l, l->pos));
-        return;
-    }
-    while (is_alnum(peek(l)))
-        l->pos++;
-    emit(l, T_IDENTIFIER);
-}
-
-static void lex_brackets(struct lexer *l)
-{
-    int c = peek(l);
-    if (lex_arithmetic(l, c))
-        return;
-    switch (c) {
-    case END_OF_TEXT:
-        fail(l, l->number_seen ? "unclosed left bracket" : "unexpected end of input in duration expression");
-        return;
-    case '[': fail(l, "unexpected left bracket '['"); return;
-    case ']':
-        l->bracket = false;
-        one(l, T_RBRACKET);
-        return;
-    case ':':
-        if (!l->number_seen) {
-            fail(l, "unexpected colon before duration in duration expression");
-        } else if (l->colon) {
-            fail(l, "unexpected repeated colon in duration expression");
-        } else {
-            l->colon = true;
-            one(l, T_COLON);
-        }
-        return;
-    default: break;
-    }
-    if (is_digit(c) || (c == '.' && is_digit(second(l)))) {
-        l->number_seen = true;
-        lex_number(l);
-        return;
-    }
-    size_t end = l->pos;
-    while (end < l->text.n && is_alnum((unsigned char)l->text.p[end]))
+    size_t suffix = number_length(input), end = suffix;
+    while (is_word_byte(byte_at(input, end)) || byte_at(input, end) == '.')
         end++;
-    struct str word = str_of(l->text.p + l->pos, end - l->pos);
-    for (size_t i = 0; i < ARRAY_LEN(keywords); i++) {
-        enum token_kind k = keywords[i].kind;
-        if ((k == T_STEP || k == T_RANGE || k == T_MAX_OF || k == T_MIN_OF) && str_eq_nocase(word, keywords[i].word)) {
-            l->pos = end;
-            l->number_seen = true;
-            emit(l, k);
-            return;
-        }
+
+    if (end == suffix)
+        return token_of(T_NUMBER, input, end);
+    if (strchr("ywdhms", input.p[suffix]))
+        return token_of(T_DURATION, input, end);
+    return error_token(lx, "bad number or duration syntax: \"%.*s\"", int_from_size(end), input.p);
+}
+
+/* Returns the error for an escape sequence that could not be decoded. `escape` starts after the
+ * backslash and is not empty. */
+static struct token bad_escape(struct lexer *lx, struct str escape)
+{
+    size_t size;
+    rune r = utf8_decode(escape, &size);
+    if (r == 'x' || r == 'u' || r == 'U' || (r >= '0' && r <= '7'))
+        return error_token(lx, "invalid character code in escape sequence that starts with \\%c",
+                           escape.p[0]);
+    if (!rune_is_printable(r))
+        return error_token(lx, "unknown escape sequence U+%04X", r);
+    return error_token(lx, "unknown escape sequence U+%04X '%.*s'", r, (int)size, escape.p);
+}
+
+/* Validates and decodes a string in one pass. Backquoted strings have no escape sequences and may
+ * contain line feeds. */
+static struct token scan_string(struct lexer *lx, struct str input)
+{
+    const char quote = input.p[0];
+    const bool raw = quote == '`';
+    struct str rest = str_from(input, 1);
+    buf_reset(&lx->decoded);
+
+    for (;;) {
+        /* Copy everything up to the next byte that has a meaning. */
+        size_t n = 0;
+        while (n < rest.n && rest.p[n] != quote &&
+               (raw || (rest.p[n] != '\\' && rest.p[n] != '\n')))
+            n++;
+        if (!utf8_valid(str_of(rest.p, n)))
+            return error_token(lx, "invalid UTF-8 rune");
+        buf_append(&lx->decoded, rest.p, n);
+        rest = str_from(rest, n);
+
+        if (byte_at(rest, 0) == quote)
+            break;
+        if (rest.n < 2 || rest.p[0] == '\n')
+            return error_token(lx, "unterminated %s string", raw ? "raw" : "quoted");
+        struct str escape = str_from(rest, 1);
+        if (!go_unquote_char(&lx->decoded, &rest, quote))
+            return bad_escape(lx, escape);
     }
-    fail(l, "unexpected character in duration expression: %.*s", RUNE_AT(l, l->pos));
+
+    struct token t = token_of(T_STRING, input, input.n - rest.n + 1);
+    t.value = arena_str(lx->arena, buf_view(&lx->decoded));
+    return t;
+}
+
+/* Returns T_EOF, or an error that names the delimiter that is still open. */
+static struct token scan_end(struct lexer *lx, struct str input)
+{
+    if (lx->scope == IN_MATCHERS)
+        return error_token(lx, "unexpected end of input inside braces");
+    if (lx->previous == T_LBRACKET)
+        return error_token(lx, "unexpected end of input in duration expression");
+    if (lx->scope != IN_EXPR)
+        return error_token(lx, "unclosed left bracket");
+    if (lx->open_parens > 0)
+        return error_token(lx, "unclosed left parenthesis");
+    return token_of(T_EOF, input, 0);
+}
+
+static struct token scan_token(struct lexer *lx, struct str input)
+{
+    if (input.n == 0)
+        return scan_end(lx, input);
+
+    char c = input.p[0];
+    if (c == '_' || ascii_is_alpha(c) || (c == ':' && lx->scope == IN_EXPR))
+        return scan_word(lx, input);
+    if ((c == '"' || c == '\'' || c == '`') && !(lx->scope & IN_BRACKETS))
+        return scan_string(lx, input);
+    if (ascii_is_digit(c == '.' ? byte_at(input, 1) : c) && lx->scope != IN_MATCHERS)
+        return scan_numeric(lx, input);
+    return scan_symbol(lx, input);
 }
 
 void promql_lex(struct arena *a, struct str text, struct tokens *out)
 {
-    struct lexer l = { .a = a, .text = text, .out = out };
+    struct lexer lx = { .arena = a, .scope = IN_EXPR };
+    size_t offset = 0;
+    *out = (struct tokens){ 0 };
+
     do {
-        skip_space(&l);
-        if (l.brace)
-            lex_braces(&l);
-        else if (l.bracket)
-            lex_brackets(&l);
-        else
-            lex_top(&l);
-    } while (!l.failed && out->v[out->n - 1].kind != T_EOF);
+        offset += filler_length(str_from(text, offset));
+        struct token t = scan_token(&lx, str_from(text, offset));
+        t.start = u32_from_size(offset);
+        offset += t.kind == T_ERROR ? 0 : t.text.n;
+        t.end = u32_from_size(offset);
+
+        ARENA_RESERVE(a, out->v, out->capacity, out->n + 1);
+        out->v[out->n++] = t;
+        lx.previous = t.kind;
+    } while (lx.previous != T_EOF && lx.previous != T_ERROR);
+
+    buf_deinit(&lx.decoded);
 }
 
-/* ---- descriptions ---- */
+/* Literals in error messages are cut to this many characters. */
+#define DESCRIBED_LITERAL_MAX 10
+
+/* The description of a token is prefix, text and suffix. The first range that contains the kind
+ * of the token applies. */
+static const struct description {
+    enum token_kind first, last;
+    const char *prefix, *suffix;
+    enum { BARE, QUOTED, ABBREVIATED } style;
+} descriptions[] = {
+    { T_EOF, T_EOF, "end of input", "", BARE },
+    { T_IDENTIFIER, T_IDENTIFIER, "identifier ", "", QUOTED },
+    { T_METRIC_IDENTIFIER, T_METRIC_IDENTIFIER, "metric identifier ", "", QUOTED },
+    { T_STRING, T_STRING, "string ", "", ABBREVIATED },
+    { T_NUMBER, T_NUMBER, "number ", "", ABBREVIATED },
+    { T_DURATION, T_DURATION, "duration ", "", ABBREVIATED },
+    { T_AT, T_AT, "<op:", ">", BARE },
+    { T_ADD, T_ATAN2, "<op:", ">", BARE },
+    { T_SUM, T_LIMIT_RATIO, "<aggr:", ">", BARE },
+    { T_OFFSET, T_BOOL, "<", ">", BARE },
+    { T_EOF, T_MIN_OF, "", "", QUOTED },
+};
 
 struct str promql_token_desc(struct arena *a, const struct token *t)
 {
-    if (t->kind == T_EOF)
-        return STR("end of input");
-    if (t->kind == T_IDENTIFIER)
-        return arena_printf(a, "identifier \"%.*s\"", STR_ARG(t->text));
-    if (t->kind == T_METRIC_IDENTIFIER)
-        return arena_printf(a, "metric identifier \"%.*s\"", STR_ARG(t->text));
-    if (t->kind == T_STRING || t->kind == T_NUMBER || t->kind == T_DURATION) {
-        const char *what = t->kind == T_STRING ? "string" : t->kind == T_NUMBER ? "number" : "duration";
-        return arena_printf(a, "%s %s%s", what, go_quoted(utf8_prefix(t->text, 10)).text, t->text.n > 10 ? "..." : "");
-    }
-    const char *word = arena_lower(a, t->text).p;
-    if ((t->kind >= T_ADD && t->kind <= T_ATAN2) || t->kind == T_AT)
-        return arena_printf(a, "<op:%s>", word);
-    if (t->kind >= T_SUM && t->kind <= T_LIMIT_RATIO)
-        return arena_printf(a, "<aggr:%s>", word);
-    return arena_printf(a, t->kind >= T_OFFSET && t->kind <= T_BOOL ? "<%s>" : "\"%s\"", word);
-}
+    const struct description *d = descriptions;
+    while (t->kind < d->first || t->kind > d->last)
+        d++;
 
-/* ---- strings ---- */
-
-struct str promql_unquote(struct arena *a, struct str quoted)
-{
-    ASSERT(quoted.n >= 2);
-    char quote = quoted.p[0];
-    struct str body = str_sub(quoted, 1, quoted.n - 2);
-    if (quote == '`' || str_find_byte(body, '\\') == STR_NPOS)
-        return arena_str(a, body);
-
-    struct buf b = { 0 };
-    while (body.n > 0) {
-        bool ok = go_unquote_char(&b, &body, quote);
-        ASSERT(ok); /* lex_string() has looked */
-    }
-    return arena_str_take(a, &b);
+    bool cut = d->style == ABBREVIATED && t->text.n > DESCRIBED_LITERAL_MAX;
+    struct str text = cut ? utf8_prefix(t->text, DESCRIBED_LITERAL_MAX) : t->text;
+    text = d->style == BARE ? arena_lower(a, text) : go_quote_in(a, text);
+    return arena_printf(a, "%s%.*s%s", d->prefix, STR_ARG(text), cut ? "..." : d->suffix);
 }

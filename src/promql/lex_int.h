@@ -1,5 +1,9 @@
-/* Tokens of PromQL. The whole text is cut before parsing; an error is a token too, so that the parser reports whatever
- * comes first. Upstream: promql/parser/lex.go. */
+/* The tokens of PromQL.
+ *
+ * The lexer splits the whole query before parsing starts. A lexical error becomes the last token
+ * of the list, so the parser reports whichever error comes first in the text.
+ *
+ * These functions have no shared state and may be called on any thread. */
 #ifndef TOCSIN_PROMQL_LEX_INT_H
 #define TOCSIN_PROMQL_LEX_INT_H
 
@@ -30,19 +34,23 @@ enum token_kind {
 
 struct token {
     enum token_kind kind;
-    uint32_t start, end;
-    struct str text; /* of the source; T_ERROR: the message */
+    uint32_t start, end; /* byte offsets in the query; end is exclusive */
+    struct str text;     /* the source text; for T_ERROR, the message */
+    struct str value;    /* for T_STRING, the decoded contents; otherwise the same as text */
 };
 struct tokens {
     struct token *v;
-    size_t n, capacity; /* ends with T_EOF or T_ERROR */
+    size_t n, capacity;
 };
 
-/* In the arena. */
+/* Splits a query of at most PROMQL_TEXT_MAX bytes into tokens. The last token in *out is T_EOF or
+ * T_ERROR. The list is allocated in the arena and also points into text. */
 void promql_lex(struct arena *a, struct str text, struct tokens *out);
-/* `identifier "x"`, `<op:+>`, ...: what errors call the token. */
+
+/* Returns the description of a token that syntax errors use, such as `identifier "x"` or `<op:+>`.
+ * The result is valid as long as the arena. */
 struct str promql_token_desc(struct arena *a, const struct token *t);
-struct str promql_unquote(struct arena *a, struct str quoted); /* the value of a string token */
+
 static inline bool token_is_keyword(enum token_kind k)
 {
     return k >= T_AND && k <= T_MIN_OF;

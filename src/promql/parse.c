@@ -136,9 +136,8 @@ static bool parse_grouping(struct parser *p, struct str_list *out)
         return parse_unexpected(p, "grouping opts", "\"(\"");
     while (!parse_take(p, T_RPAREN)) {
         const struct token *t = parse_peek(p);
-        struct str name = t->text;
+        struct str name = t->value;
         if (t->kind == T_STRING) {
-            name = promql_unquote(p->a, t->text);
             if (!label_name_is_utf8(name))
                 return parse_fail(p, t->start, "invalid label name for grouping: \"%.*s\"", STR_ARG(name));
         } else if (t->kind != T_IDENTIFIER && t->kind != T_METRIC_IDENTIFIER && (!token_is_keyword(t->kind) || t->kind == T_WITHOUT)) {
@@ -186,13 +185,11 @@ static bool compile(struct parser *p, struct matcher *m, uint32_t at)
 static bool parse_matcher(struct parser *p, struct matcher_list *l)
 {
     const struct token *t = parse_peek(p);
-    struct matcher m = { .op = MATCH_EQ, .name = t->text };
+    struct matcher m = { .op = MATCH_EQ, .name = t->value };
     if (t->kind != T_IDENTIFIER && t->kind != T_STRING)
         return parse_unexpected(p, "label matching", "identifier or \"}\"");
     uint32_t at = t->start;
     bool quoted = t->kind == T_STRING;
-    if (quoted)
-        m.name = promql_unquote(p->a, t->text);
     parse_next(p);
     enum token_kind op = parse_peek(p)->kind;
     if (quoted && (op == T_COMMA || op == T_RBRACE)) {
@@ -215,7 +212,7 @@ static bool parse_matcher(struct parser *p, struct matcher_list *l)
     t = parse_peek(p);
     if (t->kind != T_STRING)
         return parse_unexpected(p, "label matching", "string");
-    m.value = promql_unquote(p->a, t->text);
+    m.value = t->value;
     if (!compile(p, &m, at))
         return false;
     parse_next(p);
@@ -571,7 +568,7 @@ static struct promql_node *parse_string(struct parser *p)
     struct promql_node *n = parse_node(p, NODE_STRING, PROMQL_STRING, t->start);
     if (!n)
         return NULL;
-    n->u.string.value = promql_unquote(p->a, t->text);
+    n->u.string.value = t->value;
     return parse_close(p, n, NULL);
 }
 
