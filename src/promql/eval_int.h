@@ -289,15 +289,32 @@ static inline uint32_t range_arg_at(const struct range_call *c, size_t arg)
     return c->node->u.call.args[arg]->start;
 }
 
-MUST_CHECK bool extended_check(struct eval *ev, const char *function, const struct promql_place *p); /* may it have p's modifier? */
-bool extended_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate, struct point *out);
-bool extended_window(const struct window *w, struct window *out); /* resets, changes anchored */
-/* The samples of x[d] anchored|smoothed themselves. */
-MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct window *w, int64_t **t, double **v,
-                                size_t *count);
-/* x smoothed at r over the samples around it. */
-MUST_CHECK bool smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w, int64_t r,
-                                 struct str metric, struct point *out);
+/* ---- the anchored and smoothed modifiers (extended.c) ----
+ *
+ * The windows include the samples within the lookback of the range. Results are allocated in the
+ * query's arena. A false result from a function marked MUST_CHECK means that ev->err is set. */
+
+/* Fails if p has a modifier that the named function does not support. */
+MUST_CHECK bool extended_check(struct eval *ev, const char *function, const struct promql_place *p);
+
+/* Evaluates delta(), increase() or rate() over a window that holds only floats or only histograms.
+ * Leaves *out unchanged if there is no result. */
+MUST_CHECK bool extended_rate(struct range_call *c, const struct window *w, bool is_counter,
+                              bool is_rate, struct point *out);
+
+/* Narrows w to the samples that anchored resets() and changes() count: those in the range and the
+ * newest one before it. Returns false if the range itself is empty. */
+bool extended_window(const struct window *w, struct window *out);
+
+/* Computes the result of the bare range selector n: *count points, which are the two edges of the
+ * range and the samples between them, or none. Fails if the window contains histograms. */
+MUST_CHECK bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct window *w,
+                                int64_t **t, double **v, size_t *count);
+
+/* Returns the value of the smoothed instant selector n at at_ms, or CELL_NONE. `metric` is the name
+ * that warnings use. */
+struct point smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w,
+                              int64_t at_ms, struct str metric);
 
 /* Start times say that the counter restarted between two samples. */
 static inline bool start_time_reset(int64_t prev_t, int64_t prev_st, int64_t t, int64_t st)
@@ -350,19 +367,39 @@ struct histogram_total { /* sum or avg of histograms */
 void histogram_total_add(struct eval *ev, struct histogram_total *t, const struct float_histogram *h, bool avg);
 const struct float_histogram *histogram_total_value(struct eval *ev, struct histogram_total *t, bool avg);
 struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h);
-/* How much of a bucket lies below v, which is inside it. */
-double bucket_share(const struct histogram_bucket *b, double v, bool linear);
 const struct float_histogram *histogram_trim(struct eval *ev, const struct float_histogram *h, double at, bool upper);
 
-struct bucket {
-    double upper, count;
+/* Returns the share, from 0 to 1, of a bucket's observations that is estimated to lie below v. The
+ * value v must be inside the bucket. The scale is logarithmic unless `linear` is set. */
+double bucket_share(const struct histogram_bucket *b, double v, bool linear);
+
+/* One `le` series of a classic histogram at one step. The functions below take n > 0 of them, with
+ * distinct bounds in ascending order. They return NaN unless the last bound is +Inf. */
+struct classic_bucket {
+    double upper, cumulative;
 };
-double bucket_quantile(double q, struct bucket *b, size_t n, bool *forced, double *lo, double *hi, double *diff);
-double bucket_fraction(double lower, double upper, struct bucket *b, size_t n);
-double histogram_quantile_of(struct eval *ev, double q, const struct float_histogram *h, struct str metric, uint32_t at);
-double histogram_fraction_of(struct eval *ev, double lower, double upper, const struct float_histogram *h, struct str metric,
-                             uint32_t at);
-double histogram_variance(const struct float_histogram *h);
+
+/* Describes the buckets whose cumulative count was lower than that of the bucket below. */
+struct classic_repair {
+    size_t buckets; /* the other fields are valid only if this is not 0 */
+    double lowest_bound, highest_bound, largest_decrease;
+};
+
+/* Estimates the q-quantile. Makes the counts in b monotonic, and reports that in *repair. */
+double classic_quantile(double q, struct classic_bucket *b, size_t n, struct classic_repair *repair);
+
+/* Estimates the fraction of all observations that lies between lower and upper. */
+double classic_fraction(double lower, double upper, const struct classic_bucket *b, size_t n);
+
+struct native_estimate {
+    double value;
+    const char *info; /* the static text of an annotation that the caller must raise, or NULL */
+};
+
+/* The same two estimates for a native histogram, and its population variance. */
+struct native_estimate native_quantile(double q, const struct float_histogram *h);
+struct native_estimate native_fraction(double lower, double upper, const struct float_histogram *h);
+double native_variance(const struct float_histogram *h);
 
 /* ---- nodes by kind ---- */
 

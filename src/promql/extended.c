@@ -1,265 +1,380 @@
-/* anchored and smoothed: ranges whose edges are samples or interpolations, not extrapolations. Windows that
- * come here reach a lookback further back (and, smoothed, further on) than the range itself. */
+/* The `anchored` and `smoothed` modifiers of selectors.
+ *
+ * An ordinary rate() extrapolates from the samples inside the range. With a modifier it uses the
+ * values of the series at the two edges of the range instead. The window that the caller passes
+ * therefore extends beyond the range by the lookback: into the past for `anchored`, and in both
+ * directions for `smoothed`.
+ *
+ *                  start                          end
+ *     -----o---------|----o--------o--------o------|---o-----> time
+ *          '--------------'                 '----------'
+ *           the first edge                  the last edge
+ *
+ * An anchored edge has the value of the sample before it. A smoothed edge is interpolated between
+ * its two neighbours. An edge that has only one neighbour uses that sample.
+ *
+ * Finding an edge needs only timestamps, so floats and histograms share that step (struct edge).
+ * They differ in the arithmetic that follows.
+ *
+ * The modifiers are described under "Extended Range Selectors" in the Prometheus manual's list of
+ * feature flags. */
 #include "promql/eval_int.h"
 
-#include <math.h>
+/* ---- Edges ---- */
 
-bool extended_check(struct eval *ev, const char *function, const struct promql_place *p)
-{
-    bool rates = strcmp(function, "delta") == 0 || strcmp(function, "increase") == 0 || strcmp(function, "rate") == 0;
-    bool counts = strcmp(function, "changes") == 0 || strcmp(function, "resets") == 0;
-    if (!(p->anchored || p->smoothed) || rates || (p->anchored && counts))
-        return true;
-    return eval_fail(ev, "%s modifier can only be used with: %s - not with %s", p->anchored ? "anchored" : "smoothed",
-                     p->anchored ? "changes, delta, increase, rate, resets" : "delta, increase, rate", function);
-}
-
-static double between(int64_t t1, double y1, int64_t t2, double y2, int64_t t, bool counter)
-{
-    if (counter && y2 < y1)
-        y1 = 0;
-    return y1 + (y2 - y1) * (double)(t - t1) / (double)(t2 - t1);
-}
-
-/* Which samples bound the range. False: nothing. */
-static bool edges(const int64_t *t, size_t n, const struct window *w, bool smoothed, size_t *first, size_t *last)
-{
-    if (n == 0)
-        return false;
-    *first = 0;
-    for (size_t i = 0; i < n && t[i] <= w->start; i++)
-        *first = i;
-    *last = n - 1;
-    for (size_t i = 0; smoothed && i < n; i++) {
-        if (t[i] >= w->end) {
-            *last = i;
-            break;
-        }
-    }
-    return t[*last] > w->start && !(smoothed && t[*first] > w->end);
-}
-
-struct float_edges {
-    size_t first, last;
-    double left, right;
+/* An instant, and the indexes of the samples that determine the value of the series there. If the
+ * indexes are equal, the value is that sample's. Otherwise they are adjacent. */
+struct edge {
+    int64_t at_ms;
+    size_t left, right;
 };
-static bool float_edges(const struct window *w, bool smoothed, bool counter, struct float_edges *e)
+
+/* Returns how many of the ascending timestamps t[0..n) are at or before at_ms. */
+static size_t count_until(const int64_t *t, size_t n, int64_t at_ms)
 {
-    if (!edges(w->t, w->n, w, smoothed, &e->first, &e->last))
+    size_t low = 0, high = n;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (t[middle] <= at_ms)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* Locates an instant among n > 0 timestamps. */
+static inline struct edge edge_find(const struct promql_place *p, const int64_t *t, size_t n,
+                                    int64_t at_ms)
+{
+    size_t before = count_until(t, n, at_ms);
+    if (before == 0)
+        return (struct edge){ at_ms, 0, 0 };
+
+    bool between = p->smoothed && before < n && t[before - 1] < at_ms;
+    return (struct edge){ at_ms, before - 1, between ? before : before - 1 };
+}
+
+/* The edges of a range. The samples [inner_from, inner_to) lie strictly between them. */
+struct range_edges {
+    struct edge first, last;
+    size_t inner_from, inner_to;
+};
+
+/* Finds the edges of a window whose samples all have one type. Returns false if no sample is
+ * newer than the start of the range, in which case the range has no result. */
+static bool range_edges_find(const struct promql_place *p, const struct window *w,
+                             struct range_edges *out)
+{
+    const int64_t *t = w->hn ? w->ht : w->t;
+    size_t n = w->hn ? w->hn : w->n;
+    if (n == 0 || t[n - 1] <= w->start)
         return false;
-    size_t a = e->first, b = e->last;
-    e->left = w->v[a];
-    e->right = w->v[b];
-    if (smoothed && w->t[a] < w->start && a + 1 < w->n)
-        e->left = between(w->t[a], w->v[a], w->t[a + 1], w->v[a + 1], w->start, counter);
-    if (smoothed && w->t[b] > w->end && b > 0)
-        e->right = between(w->t[b - 1], w->v[b - 1], w->t[b], w->v[b], w->end, counter);
+
+    out->first = edge_find(p, t, n, w->start);
+    out->last = edge_find(p, t, n, w->end);
+    out->inner_from = out->first.left + (t[out->first.left] <= w->start);
+    out->inner_to = out->last.left + (t[out->last.left] < w->end);
     return true;
 }
 
-static bool float_rate(struct range_call *c, const struct window *w, bool counter, bool rate, struct point *out)
+/* ---- Floats ---- */
+
+/* A counter that decreased between two samples is assumed to have restarted from 0 at the first. */
+static double float_at(const struct window *w, struct edge e, bool is_counter)
 {
-    struct float_edges e;
-    if (!float_edges(w, c->place->smoothed, counter, &e))
+    double from = w->v[e.left], to = w->v[e.right];
+    if (e.left == e.right)
+        return from;
+
+    if (is_counter && to < from)
+        from = 0;
+    int64_t elapsed_ms = e.at_ms - w->t[e.left], gap_ms = w->t[e.right] - w->t[e.left];
+    return from + (to - from) * (double)elapsed_ms / (double)gap_ms;
+}
+
+/* Returns the change from edge to edge. For a counter it includes the value lost in each reset. */
+static double float_change(const struct window *w, const struct range_edges *r, bool is_counter)
+{
+    double first = float_at(w, r->first, is_counter), last = float_at(w, r->last, is_counter);
+    if (!is_counter)
+        return last - first;
+
+    double lost = 0, previous = first;
+    for (size_t i = r->inner_from; i < r->inner_to; previous = w->v[i++])
+        if (w->v[i] < previous)
+            lost += previous;
+    return last - first + (last < previous ? lost + previous : lost);
+}
+
+/* ---- Histograms ---- */
+
+/* Arithmetic on the histograms of one window, and the location that its annotations refer to. */
+struct histogram_calc {
+    struct eval *ev;
+    const struct window *w;
+    bool is_counter;
+    struct str metric;
+    uint32_t at;
+};
+
+/* Checks that the samples from index `first` to `last` can be added and subtracted. If exponential
+ * and custom buckets are mixed, raises the warning and returns false. */
+static bool check_compatible(const struct histogram_calc *k, size_t first, size_t last)
+{
+    size_t custom = 0;
+    for (size_t i = first; i <= last; i++)
+        custom += k->w->h[i]->schema == HISTOGRAM_SCHEMA_CUSTOM;
+    if (custom == 0 || custom == last - first + 1)
         return true;
-    double result = e.right - e.left, prev = e.left;
-    for (size_t i = 0; counter && i < w->n; i++) {
-        if (w->t[i] <= w->start || w->t[i] >= w->end)
-            continue;
-        if (w->v[i] < prev)
-            result += prev;
-        prev = w->v[i];
-    }
-    if (counter && e.right < prev)
-        result += prev;
-    *out = (struct point){ CELL_FLOAT, rate ? result / ((double)c->range_ms / 1000) : result, NULL };
-    return true;
+
+    note_mixed_schemas(k->ev, k->at, k->metric);
+    return false;
 }
 
-/* ---- histograms ---- */
-
-static bool custom(const struct float_histogram *h)
+static void warn_not_a(const struct histogram_calc *k, const char *type)
 {
-    return h->schema == HISTOGRAM_SCHEMA_CUSTOM;
+    note_warning(k->ev, k->at, "this native histogram metric is not a %s: %s", type,
+                 note_quoted(k->ev, k->metric));
 }
 
-/* h1 + (h2 - h1) * fraction; for counters that restarted, h2 * fraction. NULL: buckets do not fit. */
-static struct float_histogram *histogram_between(struct eval *ev, const struct float_histogram *h1, int64_t t1,
-                                                 const struct float_histogram *h2, int64_t t2, int64_t t, bool counter,
-                                                 bool *across_reset)
+/* Computes h += other or h -= other. The operands must have passed check_compatible(). */
+static void combine(const struct histogram_calc *k, struct float_histogram *h, enum promql_op op,
+                    const struct float_histogram *other)
 {
-    double fraction = (double)(t - t1) / (double)(t2 - t1);
-    struct float_histogram *h = histogram_clone(ev, h2);
     struct histogram_notes notes = { 0 };
-    *across_reset = counter && float_histogram_is_reset(ev->a, h2, h1);
-    if (*across_reset) {
-        float_histogram_mul(h, fraction);
+    bool ok = op == OP_ADD ? float_histogram_add(k->ev->a, h, other, &notes)
+                           : float_histogram_sub(k->ev->a, h, other, &notes);
+    ASSERT(ok);
+    if (notes.bounds_reconciled)
+        note_info(k->ev, k->at, "mismatched custom buckets were reconciled during %s",
+                  op == OP_ADD ? "addition" : "subtraction");
+}
+
+/* Returns true if the edge is interpolated between two samples with a counter reset between. */
+static bool edge_spans_reset(const struct histogram_calc *k, struct edge e)
+{
+    return k->is_counter && e.left != e.right &&
+           float_histogram_is_reset(k->ev->a, k->w->h[e.right], k->w->h[e.left]);
+}
+
+/* The counterpart of float_at(). The result is a new histogram in the query's arena. */
+static struct float_histogram *histogram_at(const struct histogram_calc *k, struct edge e)
+{
+    const struct window *w = k->w;
+    struct float_histogram *h = histogram_clone(k->ev, w->h[e.right]);
+    if (e.left == e.right)
         return h;
-    }
-    enum counter_reset_hint hint = h1->hint == h2->hint ? h1->hint
-                                   : h1->hint == RESET_GAUGE || h2->hint == RESET_GAUGE ? RESET_GAUGE : RESET_UNKNOWN;
-    if (!float_histogram_sub(ev->a, h, h1, &notes))
-        return NULL;
-    float_histogram_mul(h, fraction);
-    if (!float_histogram_add(ev->a, h, h1, &notes))
-        return NULL;
-    h->hint = hint;
+
+    const struct float_histogram *base = edge_spans_reset(k, e) ? NULL : w->h[e.left];
+    int64_t elapsed_ms = e.at_ms - w->ht[e.left], gap_ms = w->ht[e.right] - w->ht[e.left];
+    if (base)
+        combine(k, h, OP_SUB, base);
+    float_histogram_mul(h, (double)elapsed_ms / (double)gap_ms);
+    if (base)
+        combine(k, h, OP_ADD, base);
     return h;
 }
 
-static bool schema_mix(struct range_call *c)
+/* Returns the sum of the values that were lost in counter resets between the two edges, or NULL if
+ * there was no reset. `first` and `last` are the values at the edges. */
+static struct float_histogram *histogram_losses(const struct histogram_calc *k,
+                                                const struct range_edges *r,
+                                                const struct float_histogram *first,
+                                                const struct float_histogram *last)
 {
-    note_mixed_schemas(c->ev, range_arg_at(c, 0), c->metric);
-    return true;
-}
-static void not_a(struct range_call *c, const char *what)
-{
-    note_warning(c->ev, range_arg_at(c, 0), "this native histogram metric is not a %s: \"%.*s\"", what, STR_ARG(c->metric));
+    /* A value that was interpolated across a reset already belongs to the restarted counter, so
+     * the step from it to the next sample must not count as that reset again. */
+    const struct float_histogram *previous = edge_spans_reset(k, r->first) ? NULL : first;
+    struct float_histogram *lost = NULL;
+
+    for (size_t i = r->first.left + 1; i <= r->last.right; i++) {
+        const struct float_histogram *next = i == r->last.right ? last : k->w->h[i];
+        if (previous && float_histogram_is_reset(k->ev->a, next, previous)) {
+            if (lost)
+                combine(k, lost, OP_ADD, previous);
+            else
+                lost = histogram_clone(k->ev, previous);
+        }
+        previous = next;
+    }
+    return lost;
 }
 
-static bool histogram_rate(struct range_call *c, const struct window *w, bool counter, bool rate, struct point *out)
+/* The counterpart of float_change(). Returns NULL if the samples are incompatible. */
+static struct float_histogram *histogram_change(const struct histogram_calc *k,
+                                                const struct range_edges *r)
 {
-    struct eval *ev = c->ev;
-    size_t first, last;
-    bool smoothed = c->place->smoothed, reset_left = false, reset_right = false, gauge = false;
-    if (!edges(w->ht, w->hn, w, smoothed, &first, &last))
+    /* A counter must not contain gauge samples. A gauge is judged by the values at its edges. */
+    bool has_gauge = false;
+    for (size_t i = r->first.left; k->is_counter && i <= r->last.right; i++)
+        has_gauge |= k->w->h[i]->hint == RESET_GAUGE;
+    if (has_gauge)
+        warn_not_a(k, "counter");
+    if (!check_compatible(k, r->first.left, r->last.right))
+        return NULL;
+
+    const struct float_histogram *first = histogram_at(k, r->first);
+    struct float_histogram *change = histogram_at(k, r->last);
+    if (!k->is_counter && (first->hint != RESET_GAUGE || change->hint != RESET_GAUGE))
+        warn_not_a(k, "gauge");
+
+    const struct float_histogram *lost =
+        k->is_counter ? histogram_losses(k, r, first, change) : NULL;
+    combine(k, change, OP_SUB, first);
+    if (lost)
+        combine(k, change, OP_ADD, lost);
+    change->hint = RESET_GAUGE;
+    return change;
+}
+
+/* ---- The uses of a modifier ---- */
+
+static const char *modifier_name(const struct promql_place *p)
+{
+    return p->anchored ? "anchored" : "smoothed";
+}
+
+bool extended_check(struct eval *ev, const char *function, const struct promql_place *p)
+{
+    static const char *const anchored[] = {
+        "changes", "delta", "increase", "rate", "resets", NULL
+    };
+    static const char *const smoothed[] = { "delta", "increase", "rate", NULL };
+    const char *const *permitted = p->anchored ? anchored : p->smoothed ? smoothed : NULL;
+    if (!permitted || str_is_one_of(str_c(function), permitted))
         return true;
-    for (size_t i = first; i <= last; i++) {
-        if (custom(w->h[i]) != custom(w->h[first]))
-            return schema_mix(c);
-        gauge |= w->h[i]->hint == RESET_GAUGE;
+
+    struct buf list = { 0 };
+    for (const char *const *name = permitted; *name; name++)
+        buf_printf(&list, "%s%s", name == permitted ? "" : ", ", *name);
+    return eval_fail(ev, "%s modifier can only be used with: %s - not with %s", modifier_name(p),
+                     arena_str_take(ev->a, &list).p, function);
+}
+
+bool extended_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate,
+                   struct point *out)
+{
+    struct range_edges edges;
+    if (!range_edges_find(c->place, w, &edges) || (w->n ? w->t : w->ht)[0] > w->end)
+        return true;
+
+    double divisor = is_rate ? (double)c->range_ms / 1000 : 1;
+    if (w->n) {
+        *out = (struct point){ CELL_FLOAT, float_change(w, &edges, is_counter) / divisor, NULL };
+        return true;
     }
-    if (counter && gauge)
-        not_a(c, "counter");
-    struct float_histogram *left = histogram_clone(ev, w->h[first]), *right = histogram_clone(ev, w->h[last]);
-    bool left_made = smoothed && w->ht[first] < w->start && first + 1 < w->hn;
-    if (left_made)
-        left = histogram_between(ev, w->h[first], w->ht[first], w->h[first + 1], w->ht[first + 1], w->start, counter, &reset_left);
-    if (smoothed && w->ht[last] > w->end && last > 0)
-        right = histogram_between(ev, w->h[last - 1], w->ht[last - 1], w->h[last], w->ht[last], w->end, counter, &reset_right);
-    if (!left || !right)
-        return schema_mix(c);
-    if (!counter && (left->hint != RESET_GAUGE || right->hint != RESET_GAUGE))
-        not_a(c, "gauge");
-    struct float_histogram *result = histogram_clone(ev, right);
-    struct histogram_notes notes = { 0 };
-    bool ok = float_histogram_sub(ev->a, result, left, &notes);
-    const struct float_histogram *prev = left;
-    size_t from = first + 1;
-    bool walk = counter;
-    if (reset_left) {
-        prev = w->h[first + 1];
-        from = first + 2;
-        walk = counter && first + 1 < last;
+
+    const struct histogram_calc k = { c->ev, w, is_counter, c->metric, range_arg_at(c, 0) };
+    struct float_histogram *change = histogram_change(&k, &edges);
+    if (change) {
+        float_histogram_div(change, divisor);
+        float_histogram_compact(c->ev->a, change);
+        *out = (struct point){ CELL_HISTOGRAM, 0, change };
     }
-    for (size_t i = from; walk && ok && i < last; i++) {
-        if (float_histogram_is_reset(ev->a, w->h[i], prev))
-            ok = float_histogram_add(ev->a, result, prev, &notes);
-        prev = w->h[i];
-    }
-    if (walk && ok && float_histogram_is_reset(ev->a, right, prev))
-        ok = float_histogram_add(ev->a, result, prev, &notes);
-    if (!ok)
-        return schema_mix(c);
-    if (rate)
-        float_histogram_div(result, (double)c->range_ms / 1000);
-    result->hint = RESET_GAUGE;
-    float_histogram_compact(ev->a, result);
-    *out = (struct point){ CELL_HISTOGRAM, 0, result };
     return true;
 }
 
-bool extended_rate(struct range_call *c, const struct window *w, bool counter, bool rate, struct point *out)
+/* Returns w without the given numbers of its oldest floats and histograms. */
+static struct window window_skip(const struct window *w, size_t floats, size_t histograms)
 {
-    return w->hn ? histogram_rate(c, w, counter, rate, out) : float_rate(c, w, counter, rate, out);
+    struct window out = *w;
+    if (floats > 0) {
+        out.t += floats;
+        out.v += floats;
+        out.st = w->st ? w->st + floats : NULL;
+        out.first += floats;
+        out.n -= floats;
+    }
+    if (histograms > 0) {
+        out.ht += histograms;
+        out.h += histograms;
+        out.hst = w->hst ? w->hst + histograms : NULL;
+        out.h_first += histograms;
+        out.hn -= histograms;
+    }
+    return out;
 }
 
 bool extended_window(const struct window *w, struct window *out)
 {
-    size_t a = 0, b = 0;
-    while (a < w->n && w->t[a] <= w->start)
-        a++;
-    while (b < w->hn && w->ht[b] <= w->start)
-        b++;
-    if (a == w->n && b == w->hn)
+    size_t floats = count_until(w->t, w->n, w->start);
+    size_t histograms = count_until(w->ht, w->hn, w->start);
+    if (floats == w->n && histograms == w->hn)
         return false;
-    /* The newest of either type at or before the start is the baseline. */
-    bool float_base = a > 0 && (b == 0 || w->t[a - 1] > w->ht[b - 1]);
-    if (float_base)
-        a--;
-    else if (b > 0)
-        b--;
-    *out = *w;
-    out->n = w->n - a;
-    out->t = out->n ? w->t + a : NULL;
-    out->v = out->n ? w->v + a : NULL;
-    out->st = out->n && w->st ? w->st + a : NULL;
-    out->hn = w->hn - b;
-    out->ht = out->hn ? w->ht + b : NULL;
-    out->h = out->hn ? w->h + b : NULL;
-    out->hst = out->hn && w->hst ? w->hst + b : NULL;
+
+    /* Drop the samples that precede the range, except for the newest one: the anchor. */
+    if (floats > 0 && (histograms == 0 || w->t[floats - 1] > w->ht[histograms - 1]))
+        floats--;
+    else if (histograms > 0)
+        histograms--;
+
+    *out = window_skip(w, floats, histograms);
     return true;
 }
 
-bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct window *w, int64_t **t, double **v, size_t *count)
+bool extended_matrix(struct eval *ev, const struct promql_node *n, const struct window *w,
+                     int64_t **t, double **v, size_t *count)
 {
-    const struct promql_place *p = &n->u.matrix.selector->u.selector.place;
-    struct float_edges e;
+    /* Storage also returns samples that are exactly one lookback old, which do not count. */
+    int64_t too_old_ms = w->start - ev->lookback;
+    const struct window recent =
+        window_skip(w, count_until(w->t, w->n, too_old_ms), count_until(w->ht, w->hn, too_old_ms));
+    w = &recent;
+
+    const struct promql_place *p = range_place(n);
+    struct range_edges edges;
     *count = 0;
     if (w->hn)
-        return eval_fail(ev, "%s modifier is not supported with histograms", p->anchored ? "anchored" : "smoothed");
-    if (!float_edges(w, p->smoothed, false, &e))
+        return eval_fail(ev, "%s modifier is not supported with histograms", modifier_name(p));
+    if (!range_edges_find(p, w, &edges))
         return true;
-    *t = eval_alloc(ev, w->n + 2, sizeof **t);
-    *v = eval_alloc(ev, w->n + 2, sizeof **v);
-    if (!*t || !*v)
+
+    size_t inner = edges.inner_to > edges.inner_from ? edges.inner_to - edges.inner_from : 0;
+    int64_t *times = eval_alloc(ev, inner + 2, sizeof *times);
+    double *values = times ? eval_alloc(ev, inner + 2, sizeof *values) : NULL;
+    if (!values)
         return false;
-    size_t k = 0;
-    (*t)[k] = w->start;
-    (*v)[k++] = e.left;
-    for (size_t i = 0; i < w->n; i++) {
-        if (w->t[i] <= w->start || w->t[i] >= w->end)
-            continue;
-        (*t)[k] = w->t[i];
-        (*v)[k++] = w->v[i];
-    }
-    (*t)[k] = w->end;
-    (*v)[k++] = e.right;
-    *count = k;
+
+    times[0] = w->start;
+    values[0] = float_at(w, edges.first, false);
+    memcpy(times + 1, w->t + edges.inner_from, inner * sizeof *times);
+    memcpy(values + 1, w->v + edges.inner_from, inner * sizeof *values);
+    times[inner + 1] = w->end;
+    values[inner + 1] = float_at(w, edges.last, false);
+
+    *t = times;
+    *v = values;
+    *count = inner + 2;
     return true;
 }
 
-bool smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w, int64_t r, struct str metric,
-                      struct point *out)
+struct point smoothed_instant(struct eval *ev, const struct promql_node *n, const struct window *w,
+                              int64_t at_ms, struct str metric)
 {
+    const struct point none = { CELL_NONE, 0, NULL };
     if (w->n && w->hn) {
         note_mixed_types(ev, n->start, metric);
-        return true;
+        return none;
     }
+
     const int64_t *t = w->hn ? w->ht : w->t;
-    size_t count = w->hn ? w->hn : w->n, k = 0;
-    while (k < count && t[k] <= r)
-        k++;
-    if (k == 0)
-        return true;
-    bool exact = t[k - 1] == r, later = k < count;
-    if (!w->hn) {
-        *out = (struct point){ CELL_FLOAT, exact || !later ? w->v[k - 1] : between(t[k - 1], w->v[k - 1], t[k], w->v[k], r, false),
-                               NULL };
-        return true;
-    }
-    struct float_histogram *h = histogram_clone(ev, w->h[k - 1]);
-    if (!exact && !later) {
-        h->hint = h->hint == RESET_GAUGE ? RESET_GAUGE : RESET_UNKNOWN;
-    } else if (!exact) {
-        const struct float_histogram *a = w->h[k - 1], *b = w->h[k];
-        bool counter = !(a->hint == RESET_GAUGE && b->hint == RESET_GAUGE), across;
-        h = custom(a) == custom(b) ? histogram_between(ev, a, t[k - 1], b, t[k], r, counter, &across) : NULL;
-        if (!h) {
-            note_mixed_schemas(ev, n->start, metric);
-            return true;
-        }
-    }
-    *out = (struct point){ CELL_HISTOGRAM, 0, h };
-    return true;
+    size_t count = w->n + w->hn;
+    if (count == 0 || t[0] > at_ms)
+        return none;
+    struct edge e = edge_find(&n->u.selector.place, t, count, at_ms);
+    if (w->n)
+        return (struct point){ CELL_FLOAT, float_at(w, e, false), NULL };
+
+    /* No function says whether the series is a counter, so the hints of the samples decide. */
+    bool is_gauge = w->h[e.left]->hint == RESET_GAUGE && w->h[e.right]->hint == RESET_GAUGE;
+    const struct histogram_calc k = { ev, w, !is_gauge, metric, n->start };
+    if (!check_compatible(&k, e.left, e.right))
+        return none;
+    struct float_histogram *h = histogram_at(&k, e);
+
+    /* The hint of the newest sample says nothing about a later instant. */
+    if (t[e.right] < at_ms)
+        h->hint = RESET_UNKNOWN;
+    return (struct point){ CELL_HISTOGRAM, 0, h };
 }

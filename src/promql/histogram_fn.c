@@ -1,289 +1,312 @@
-/* Quantiles, fractions and moments: of native histograms, and of classic buckets. */
+/* Statistics that PromQL estimates from histogram buckets: quantiles, fractions and the variance.
+ *
+ * A histogram records how many observations fell into each bucket, but not where they lie inside
+ * it. Every estimate assumes that they are spread evenly: on a logarithmic scale in the
+ * exponential buckets of a native histogram, and on a linear scale in all other buckets. The rank
+ * of a value is the estimated number of observations below it. A fraction is a difference of two
+ * ranks, and a quantile is the inverse of the rank function.
+ *
+ * The formulas and special cases are those of histogram_quantile(), histogram_fraction() and
+ * histogram_stdvar() in the Prometheus manual. The grouping of floating-point operations is
+ * deliberate: it keeps the rounding the same as in Prometheus. */
 #include "promql/eval_int.h"
 
-#include <float.h>
 #include <math.h>
-#include <stdlib.h>
 
-struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h)
-{
-    struct float_histogram *out = ARENA_NEW(ev->a, struct float_histogram);
-    float_histogram_copy(ev->a, h, out);
-    return out;
-}
+/* Cumulative counts with a smaller relative difference than this differ only by rounding. */
+#define COUNT_TOLERANCE 1e-12
 
-/* ---- native: quantile ---- */
+/* ---- Interpolation inside one bucket ---- */
 
-/* A bucket around zero of a histogram that has buckets on one side only ends at zero. */
-static void cut_at_zero(const struct float_histogram *h, struct histogram_bucket *b)
-{
-    if (h->negative.buckets_count == 0 && h->positive.buckets_count > 0)
-        b->lower = 0;
-    else if (h->positive.buckets_count == 0 && h->negative.buckets_count > 0)
-        b->upper = 0;
-}
-
-static double within_bucket(const struct float_histogram *h, const struct histogram_bucket *b, double f)
-{
-    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM || (b->lower <= 0 && !(b->lower < 0 && b->upper < 0)))
-        return b->lower + (b->upper - b->lower) * f;
-    double lo = log2(fabs(b->lower)), hi = log2(fabs(b->upper));
-    if (b->lower > 0)
-        return exp2(lo + (hi - lo) * f);
-    return -exp2(hi + (lo - hi) * (1 - f));
-}
-
-double histogram_quantile_of(struct eval *ev, double q, const struct float_histogram *h, struct str metric, uint32_t at)
-{
-    if (q < 0)
-        return -F64_INF;
-    if (q > 1)
-        return F64_INF;
-    if (h->count == 0 || isnan(q))
-        return F64_NAN;
-    bool descending = !(isnan(h->sum) || q < 0.5);
-    double rank = (descending ? 1 - q : q) * h->count, acc = 0;
-    struct histogram_walk w;
-    struct histogram_bucket b = { 0 }, next;
-    histogram_walk_start(&w, h, descending);
-    while (histogram_walk_next(&w, &next)) {
-        b = next;
-        if (b.count == 0)
-            continue;
-        acc += b.count;
-        if (acc >= rank)
-            break;
-    }
-    bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
-    if (!custom && b.lower < 0 && b.upper > 0) {
-        cut_at_zero(h, &b);
-    } else if (custom) {
-        if (isinf(b.lower)) {
-            if (b.upper <= 0)
-                return b.upper;
-            b.lower = 0;
-        } else if (isinf(b.upper)) {
-            return b.lower;
-        }
-    }
-    if (acc > h->count)
-        acc = h->count;
-    if (acc < rank) {
-        if (isnan(h->sum)) {
-            note_info(ev, at, "input to histogram_quantile has NaN observations, result is NaN%.*s",
-                      STR_ARG(note_metric(ev, metric)));
-            return F64_NAN;
-        }
-        return b.upper;
-    }
-    if (isnan(h->sum)) {
-        double total = acc;
-        while (histogram_walk_next(&w, &next)) {
-            total += next.count;
-            b = next;
-        }
-        if (total < h->count)
-            note_info(ev, at, "input to histogram_quantile has NaN observations, result is skewed higher%.*s",
-                      STR_ARG(note_metric(ev, metric)));
-    }
-    double r = descending ? acc - rank : rank - (acc - b.count);
-    return within_bucket(h, &b, r / b.count);
-}
-
-/* ---- native: fraction ---- */
-
-struct rank_of {
-    double value, rank;
-    bool set;
-};
 double bucket_share(const struct histogram_bucket *b, double v, bool linear)
 {
     if (linear)
         return (v - b->lower) / (b->upper - b->lower);
-    if (b->lower > 0)
-        return (log2(v) - log2(b->lower)) / (log2(b->upper) - log2(b->lower));
-    return 1 - (log2(fabs(v)) - log2(fabs(b->upper))) / (log2(fabs(b->lower)) - log2(fabs(b->upper)));
+
+    /* A negative bucket mirrors a positive one, so measure outwards from the bound nearer to 0. */
+    bool negative = v <= 0;
+    double inner = log2(fabs(negative ? b->upper : b->lower));
+    double outer = log2(fabs(negative ? b->lower : b->upper));
+    double outwards = (log2(fabs(v)) - inner) / (outer - inner);
+    return negative ? 1 - outwards : outwards;
 }
 
-static void rank_step(const struct float_histogram *h, const struct histogram_bucket *b, double rank, struct rank_of *r)
+/* The inverse of bucket_share(): returns the value below which `share` of the bucket lies. */
+static double bucket_value_at(const struct histogram_bucket *b, double share, bool linear)
 {
-    if (r->set)
-        return;
-    double v = r->value;
-    if (b->lower >= v) {
-        r->rank = rank;
-        r->set = true;
-        return;
+    if (linear)
+        return b->lower + (b->upper - b->lower) * share;
+
+    bool negative = b->lower < 0;
+    double inner = log2(fabs(negative ? b->upper : b->lower));
+    double outer = log2(fabs(negative ? b->lower : b->upper));
+    double magnitude = exp2(inner + (outer - inner) * (negative ? 1 - share : share));
+    return negative ? -magnitude : magnitude;
+}
+
+/* Returns the quantile for a q outside [0, 1], which does not depend on the histogram. */
+static double quantile_out_of_range(double q)
+{
+    return isnan(q) ? F64_NAN : copysign(F64_INF, q);
+}
+
+/* ---- Classic histograms ---- */
+
+/* Returns bucket i with both of its bounds and its own, non-cumulative count. The lowest bucket
+ * starts at 0 if its upper bound is positive, and has no lower bound otherwise. */
+static struct histogram_bucket classic_bucket_at(const struct classic_bucket *b, size_t i)
+{
+    struct histogram_bucket out = { .upper = b[i].upper, .count = b[i].cumulative };
+    if (i > 0) {
+        out.lower = b[i - 1].upper;
+        out.count -= b[i - 1].cumulative;
+    } else if (out.upper <= 0) {
+        out.lower = -F64_INF;
     }
-    if (!(b->lower < v && b->upper > v))
-        return;
-    bool linear = h->schema == HISTOGRAM_SCHEMA_CUSTOM || (b->lower <= 0 && b->upper >= 0);
-    r->rank = rank + b->count * (isinf(b->lower) && b->lower < 0 ? 1 : bucket_share(b, v, linear));
-    r->set = true;
+    return out;
 }
 
-double histogram_fraction_of(struct eval *ev, double lower, double upper, const struct float_histogram *h, struct str metric,
-                             uint32_t at)
+/* Replaces the counts with their running maximum, ignoring changes that are only rounding errors.
+ * Records real decreases in *repair. */
+static void make_monotonic(struct classic_bucket *b, size_t n, struct classic_repair *repair)
 {
-    if (h->count == 0 || isnan(lower) || isnan(upper))
+    for (size_t i = 1; i < n; i++) {
+        double below = b[i - 1].cumulative, own = b[i].cumulative;
+        bool rounding = math_almost_equal(below, own, COUNT_TOLERANCE);
+        if (rounding || own < below)
+            b[i].cumulative = below;
+
+        if (own < below && !rounding) {
+            if (repair->buckets++ == 0)
+                repair->lowest_bound = b[i].upper;
+            repair->highest_bound = b[i].upper;
+            repair->largest_decrease = fmax(repair->largest_decrease, below - own);
+        }
+    }
+}
+
+double classic_quantile(double q, struct classic_bucket *b, size_t n, struct classic_repair *repair)
+{
+    *repair = (struct classic_repair){ 0 };
+    if (!(q >= 0 && q <= 1))
+        return quantile_out_of_range(q);
+    if (n < 2 || b[n - 1].upper != F64_INF)
+        return F64_NAN;
+
+    make_monotonic(b, n, repair);
+    double total = b[n - 1].cumulative, rank = q * total;
+    if (total == 0)
+        return F64_NAN;
+
+    /* Interpolation needs two finite bounds. A bucket with only one yields that bound. */
+    for (size_t i = 0; i < n - 1; i++) {
+        if (b[i].cumulative >= rank) {
+            if (i == 0 && b[0].upper <= 0)
+                return b[0].upper;
+            struct histogram_bucket target = classic_bucket_at(b, i);
+            double below = i > 0 ? b[i - 1].cumulative : 0;
+            return bucket_value_at(&target, (rank - below) / target.count, true);
+        }
+    }
+    return b[n - 2].upper;
+}
+
+/* Returns the rank of v, which may exceed the total if the counts are not monotonic. */
+static double classic_rank(const struct classic_bucket *b, size_t n, double v)
+{
+    double below = 0;
+    for (size_t i = 0; i < n; below = b[i++].cumulative) {
+        struct histogram_bucket own = classic_bucket_at(b, i);
+        if (v <= own.lower)
+            break;
+        if (v < own.upper && own.lower == -F64_INF)
+            return b[i].cumulative;
+        if (v < own.upper)
+            return below + own.count * (v - own.lower) / (own.upper - own.lower);
+    }
+    return below;
+}
+
+/* Limits a rank to the total number of observations. A NaN rank stays NaN. */
+static double at_most(double rank, double total)
+{
+    return rank > total ? total : rank;
+}
+
+double classic_fraction(double lower, double upper, const struct classic_bucket *b, size_t n)
+{
+    double total = b[n - 1].cumulative;
+    if (b[n - 1].upper != F64_INF || total == 0 || isunordered(lower, upper))
         return F64_NAN;
     if (lower >= upper)
         return 0;
-    struct rank_of lo = { .value = lower }, hi = { .value = upper };
-    struct histogram_walk w;
-    struct histogram_bucket b;
-    double rank = 0, total = h->count;
-    histogram_walk_start(&w, h, false);
-    while (histogram_walk_next(&w, &b)) {
-        /* A first custom bucket that ends at 0 holds what is not above it: it does not begin there. */
-        if (b.lower <= 0 && b.upper >= 0 && !(h->schema == HISTOGRAM_SCHEMA_CUSTOM && b.upper == 0))
-            cut_at_zero(h, &b);
-        rank_step(h, &b, rank, &lo);
-        rank_step(h, &b, rank, &hi);
-        rank += b.count;
-    }
-    if (isnan(h->sum)) {
-        total = rank;
-        if (total < h->count)
-            note_info(ev, at, "input to histogram_fraction has NaN observations, which are excluded from all fractions%.*s",
-                      STR_ARG(note_metric(ev, metric)));
-    }
-    if (!lo.set || lo.rank > total)
-        lo.rank = total;
-    if (!hi.set || hi.rank > total)
-        hi.rank = total;
-    return (hi.rank - lo.rank) / h->count;
+
+    double from = at_most(classic_rank(b, n, lower), total);
+    double to = at_most(classic_rank(b, n, upper), total);
+    return (to - from) / total;
 }
 
-double histogram_variance(const struct float_histogram *h)
+/* ---- Native histograms ---- */
+
+static bool contains_zero(const struct histogram_bucket *b)
+{
+    return b->lower <= 0 && b->upper >= 0;
+}
+
+static bool is_linear(const struct float_histogram *h, const struct histogram_bucket *b)
+{
+    return h->schema == HISTOGRAM_SCHEMA_CUSTOM || contains_zero(b);
+}
+
+/* If h has buckets on only one side of 0, assumes that the observations in the bucket around 0 are
+ * on that side too. Other buckets are not changed. */
+static void clip_to_populated_side(const struct float_histogram *h, struct histogram_bucket *b)
+{
+    bool positive = h->positive.buckets_count > 0, negative = h->negative.buckets_count > 0;
+    if (contains_zero(b) && positive != negative)
+        *(positive ? &b->lower : &b->upper) = 0;
+}
+
+/* A position in the sequence of buckets. It only moves forwards. */
+struct bucket_cursor {
+    struct histogram_walk walk;
+    struct histogram_bucket bucket; /* the current bucket; after the end, the last one */
+    double passed; /* the observations in the buckets before the current one */
+    bool ended;
+};
+
+static void cursor_start(struct bucket_cursor *c, const struct float_histogram *h, bool descending)
+{
+    c->bucket = (struct histogram_bucket){ 0 };
+    c->passed = 0;
+    histogram_walk_start(&c->walk, h, descending);
+    c->ended = !histogram_walk_next(&c->walk, &c->bucket);
+}
+
+static void cursor_advance(struct bucket_cursor *c)
+{
+    c->passed += c->bucket.count;
+    c->ended = !histogram_walk_next(&c->walk, &c->bucket);
+}
+
+/* Moves the cursor to the end and returns the number of observations in all buckets. It is less
+ * than the histogram's count if some observations were NaN, since those belong to no bucket. */
+static double cursor_finish(struct bucket_cursor *c)
+{
+    while (!c->ended)
+        cursor_advance(c);
+    return c->passed;
+}
+
+/* Moves an ascending cursor to the bucket that holds v and returns the rank of v. Successive calls
+ * must pass increasing values. */
+static double cursor_rank(struct bucket_cursor *c, const struct float_histogram *h, double v)
+{
+    for (; !c->ended; cursor_advance(c)) {
+        struct histogram_bucket *b = &c->bucket;
+        clip_to_populated_side(h, b);
+        if (v <= b->lower)
+            return c->passed;
+        if (v < b->upper && b->lower == -F64_INF)
+            return b->count;
+        if (v < b->upper)
+            return c->passed + b->count * bucket_share(b, v, is_linear(h, b));
+    }
+    return isnan(h->sum) ? c->passed : h->count;
+}
+
+struct native_estimate native_fraction(double lower, double upper, const struct float_histogram *h)
+{
+    if (h->count == 0 || isunordered(lower, upper))
+        return (struct native_estimate){ F64_NAN, NULL };
+    if (lower >= upper)
+        return (struct native_estimate){ 0, NULL };
+
+    struct bucket_cursor c;
+    cursor_start(&c, h, false);
+    double from = cursor_rank(&c, h, lower);
+    double to = cursor_rank(&c, h, upper);
+    double total = isnan(h->sum) ? cursor_finish(&c) : h->count;
+
+    struct native_estimate out = { (at_most(to, total) - at_most(from, total)) / h->count, NULL };
+    if (total < h->count)
+        out.info = "input to histogram_fraction has NaN observations, "
+                   "which are excluded from all fractions";
+    return out;
+}
+
+struct native_estimate native_quantile(double q, const struct float_histogram *h)
+{
+    if (!(q >= 0 && q <= 1))
+        return (struct native_estimate){ quantile_out_of_range(q), NULL };
+    if (h->count == 0)
+        return (struct native_estimate){ F64_NAN, NULL };
+
+    /* Count from the nearer end, which accumulates less rounding error. NaN observations rank
+     * above all buckets, so a histogram that may have some is always counted from below. */
+    bool has_nan = isnan(h->sum), descending = q >= 0.5 && !has_nan;
+    double rank = (descending ? 1 - q : q) * h->count;
+    struct bucket_cursor c;
+    cursor_start(&c, h, descending);
+    while (!c.ended && !(c.bucket.count != 0 && c.passed + c.bucket.count >= rank))
+        cursor_advance(&c);
+    struct histogram_bucket target = c.bucket;
+    double reached = at_most(c.ended ? c.passed : c.passed + target.count, h->count);
+
+    /* The outermost custom buckets are unbounded. As in a classic histogram, the lowest one starts
+     * at 0 if it can, and otherwise the finite bound is the result. */
+    if (h->schema != HISTOGRAM_SCHEMA_CUSTOM) {
+        if (target.side == 0)
+            clip_to_populated_side(h, &target);
+    } else if (target.lower == -F64_INF && target.upper > 0) {
+        target.lower = 0;
+    } else if (target.lower == -F64_INF || target.upper == F64_INF) {
+        return (struct native_estimate){ isinf(target.lower) ? target.upper : target.lower, NULL };
+    }
+
+    /* The buckets do not reach the rank, because of NaN observations or rounding. */
+    if (reached < rank && has_nan)
+        return (struct native_estimate){
+            F64_NAN, "input to histogram_quantile has NaN observations, result is NaN"
+        };
+    if (reached < rank)
+        return (struct native_estimate){ target.upper, NULL };
+
+    struct native_estimate out = { 0, NULL };
+    double below = descending ? reached - rank : rank - (reached - target.count);
+    if (has_nan) {
+        if (cursor_finish(&c) < h->count)
+            out.info = "input to histogram_quantile has NaN observations, result is skewed higher";
+
+        /* For such a histogram Prometheus 3.14 interpolates in the highest bucket, whichever
+         * bucket holds the rank. Queries must give the same results in both programs. */
+        if (c.bucket.side != target.side || c.bucket.index != target.index)
+            target = c.bucket;
+    }
+    out.value = bucket_value_at(&target, below / target.count, is_linear(h, &target));
+    return out;
+}
+
+/* Returns the value that stands for all observations in a bucket: its midpoint on its own scale. */
+static double representative(const struct float_histogram *h, const struct histogram_bucket *b)
+{
+    if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
+        return (b->lower + b->upper) / 2;
+    return contains_zero(b) ? 0 : copysign(sqrt(b->lower * b->upper), b->upper);
+}
+
+double native_variance(const struct float_histogram *h)
 {
     double mean = h->sum / h->count;
-    struct kahan k = { 0, 0 };
-    struct histogram_walk w;
+    struct kahan squares = { 0, 0 };
+    struct histogram_walk walk;
     struct histogram_bucket b;
-    histogram_walk_start(&w, h, false);
-    while (histogram_walk_next(&w, &b)) {
-        if (b.count == 0)
-            continue;
-        double x;
-        if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-            x = (b.upper + b.lower) / 2;
-        else if (b.lower <= 0 && b.upper >= 0)
-            x = 0;
-        else
-            x = b.upper < 0 ? -sqrt(b.upper * b.lower) : sqrt(b.upper * b.lower);
-        double d = x - mean;
-        kahan_add(&k, b.count * d * d);
-    }
-    return (k.sum + k.c) / h->count;
-}
 
-/* ---- classic buckets ---- */
-
-static int bucket_order(const void *a, const void *b)
-{
-    const struct bucket *x = a, *y = b;
-    return x->upper < y->upper ? -1 : x->upper > y->upper;
-}
-static size_t sort_and_join(struct bucket *b, size_t n)
-{
-    qsort(b, n, sizeof *b, bucket_order);
-    size_t k = 0;
-    for (size_t i = 1; i < n; i++) {
-        if (b[i].upper == b[k].upper)
-            b[k].count += b[i].count;
-        else
-            b[++k] = b[i];
-    }
-    return n ? k + 1 : 0;
-}
-
-static void make_monotonic(struct bucket *b, size_t n, bool *forced, double *lo, double *hi, double *diff)
-{
-    double prev = b[0].count;
-    *lo = F64_INF;
-    *hi = -F64_INF;
-    *diff = 0;
-    for (size_t i = 1; i < n; i++) {
-        double v = b[i].count;
-        if (v == prev)
-            continue;
-        if (math_almost_equal(prev, v, 1e-12)) {
-            b[i].count = prev;
-            continue;
+    for (histogram_walk_start(&walk, h, false); histogram_walk_next(&walk, &b);) {
+        if (b.count != 0) {
+            double deviation = representative(h, &b) - mean;
+            kahan_add(&squares, b.count * deviation * deviation);
         }
-        if (v < prev) {
-            b[i].count = prev;
-            *forced = true;
-            *lo = b[i].upper < *lo ? b[i].upper : *lo;
-            *hi = b[i].upper > *hi ? b[i].upper : *hi;
-            *diff = prev - v > *diff ? prev - v : *diff;
-            continue;
-        }
-        prev = v;
     }
-}
-
-double bucket_quantile(double q, struct bucket *b, size_t n, bool *forced, double *lo, double *hi, double *diff)
-{
-    *forced = false;
-    if (isnan(q))
-        return F64_NAN;
-    if (q < 0)
-        return -F64_INF;
-    if (q > 1)
-        return F64_INF;
-    n = sort_and_join(b, n);
-    if (n == 0 || !isinf(b[n - 1].upper) || b[n - 1].upper < 0)
-        return F64_NAN;
-    make_monotonic(b, n, forced, lo, hi, diff);
-    if (n < 2 || b[n - 1].count == 0 || isnan(b[n - 1].count))
-        return F64_NAN;
-    double rank = q * b[n - 1].count;
-    size_t i = 0;
-    while (i < n - 1 && !(b[i].count >= rank))
-        i++;
-    if (i == n - 1)
-        return b[n - 2].upper;
-    if (i == 0 && b[0].upper <= 0)
-        return b[0].upper;
-    double start = 0, count = b[i].count;
-    if (i > 0) {
-        start = b[i - 1].upper;
-        count -= b[i - 1].count;
-        rank -= b[i - 1].count;
-    }
-    return start + (b[i].upper - start) * (rank / count);
-}
-
-double bucket_fraction(double lower, double upper, struct bucket *b, size_t n)
-{
-    n = sort_and_join(b, n);
-    if (n == 0 || !isinf(b[n - 1].upper) || b[n - 1].upper < 0)
-        return F64_NAN;
-    double total = b[n - 1].count;
-    if (total == 0 || isnan(lower) || isnan(upper))
-        return F64_NAN;
-    if (lower >= upper)
-        return 0;
-    struct rank_of r[2] = { { .value = lower }, { .value = upper } };
-    double rank = 0;
-    for (size_t i = 0; i < n; i++) {
-        double lb = i ? b[i - 1].upper : b[0].upper > 0 ? 0 : -F64_INF, ub = b[i].upper;
-        for (size_t k = 0; k < 2; k++) {
-            double v = r[k].value;
-            if (r[k].set || !(lb >= v || (lb < v && v < ub)))
-                continue;
-            r[k].set = true;
-            if (lb >= v)
-                r[k].rank = rank;
-            else
-                r[k].rank = isinf(lb) ? b[i].count : rank + (b[i].count - rank) * (v - lb) / (ub - lb);
-        }
-        rank = b[i].count;
-    }
-    for (size_t k = 0; k < 2; k++)
-        if (!r[k].set || r[k].rank > total)
-            r[k].rank = total;
-    return (r[1].rank - r[0].rank) / total;
+    return (squares.sum + squares.c) / h->count;
 }

@@ -3,6 +3,13 @@
 
 #include <math.h>
 
+struct float_histogram *histogram_clone(struct eval *ev, const struct float_histogram *h)
+{
+    struct float_histogram *copy = ARENA_NEW(ev->a, struct float_histogram);
+    float_histogram_copy(ev->a, h, copy);
+    return copy;
+}
+
 /* ---- sums ---- */
 
 static bool any_infinite(const struct float_histogram *h)

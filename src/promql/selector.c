@@ -124,9 +124,8 @@ static bool fill_smoothed(struct reader *r, size_t *cells)
         w.v = w.n ? live.v + a : NULL;
         w.ht = w.hn ? live.ht + ha : NULL;
         w.h = w.hn ? live.h + ha : NULL;
-        struct point out = { 0 };
-        ok = smoothed_instant(ev, r->node, &w, ref, metric_name(r->labels), &out);
-        if (!ok || out.kind == CELL_NONE)
+        struct point out = smoothed_instant(ev, r->node, &w, ref, metric_name(r->labels));
+        if (out.kind == CELL_NONE)
             continue;
         ++*cells;
         if (out.kind == CELL_FLOAT)

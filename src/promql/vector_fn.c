@@ -2,6 +2,7 @@
  * they are given and pass it on. */
 #include "promql/eval_int.h"
 
+#include "base/mem.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
@@ -389,7 +390,7 @@ static double moment(const char *name, const struct float_histogram *h)
         return h->sum;
     if (strcmp(name, "histogram_avg") == 0)
         return h->sum / h->count;
-    double v = histogram_variance(h);
+    double v = native_variance(h);
     return strcmp(name, "histogram_stdvar") == 0 ? v : sqrt(v);
 }
 static bool moment_one(void *arg, struct column *c)
@@ -428,7 +429,7 @@ struct bucket_series {
 };
 struct bucket_group {
     struct labels labels; /* without le */
-    struct bucket_series *v;
+    struct bucket_series *v; /* in ascending order of their bounds */
     size_t n, capacity;
     const struct column *native; /* of the same labels */
     bool drop_name;
@@ -476,6 +477,15 @@ static bool add_bucket(struct bucket_groups *g, const struct column *c)
     return true;
 }
 
+/* A bound of NaN sorts first, which keeps the order total and +Inf last. */
+static int compare_bounds(const void *x, const void *y)
+{
+    const struct bucket_series *a = x, *b = y;
+    if (isunordered(a->upper, b->upper))
+        return !isnan(a->upper) - !isnan(b->upper);
+    return (a->upper > b->upper) - (a->upper < b->upper);
+}
+
 static bool group_buckets(struct bucket_groups *g, const struct promql_node *operand)
 {
     struct eval *ev = g->ev;
@@ -496,16 +506,25 @@ static bool group_buckets(struct bucket_groups *g, const struct promql_node *ope
         if (histograms)
             bucket_group(g, c)->native = c;
     }
+    for (size_t k = 0; k < g->n; k++)
+        mem_sort(g->v[k]->v, g->v[k]->n, sizeof(struct bucket_series), compare_bounds);
     return true;
 }
 
-/* Classic buckets of a group at a step. */
-static size_t buckets_at(const struct bucket_group *b, size_t i, struct bucket *out)
+/* Collects the classic buckets that a group has at step i, in ascending order. Series whose `le`
+ * labels are different spellings of one number form one bucket. Returns the number of buckets. */
+static size_t buckets_at(const struct bucket_group *b, size_t i, struct classic_bucket *out)
 {
     size_t n = 0;
-    for (size_t k = 0; k < b->n; k++)
-        if (b->v[k].c->kind[i] == CELL_FLOAT)
-            out[n++] = (struct bucket){ b->v[k].upper, b->v[k].c->v[i] };
+    for (size_t k = 0; k < b->n; k++) {
+        const struct bucket_series *s = &b->v[k];
+        if (s->c->kind[i] != CELL_FLOAT)
+            continue;
+        if (n > 0 && out[n - 1].upper == s->upper)
+            out[n - 1].cumulative += s->c->v[i];
+        else
+            out[n++] = (struct classic_bucket){ s->upper, s->c->v[i] };
+    }
     return n;
 }
 
@@ -513,22 +532,33 @@ struct bucket_call {
     struct bucket_groups g;
     const double *lower, *upper; /* fraction */
     const double *q;             /* quantile */
-    struct bucket *scratch;
+    struct classic_bucket *scratch;
     struct uniqueness unique;
     column_emit *emit;
     void *arg;
 };
 
-static double bucket_value(struct bucket_call *k, const struct bucket_group *b, size_t i, size_t n)
+static double classic_value(struct bucket_call *k, struct str metric, size_t i, size_t n)
 {
     if (!k->q)
-        return bucket_fraction(k->lower[i], k->upper[i], k->scratch, n);
-    bool forced;
-    double lo, hi, diff, v = bucket_quantile(k->q[i], k->scratch, n, &forced, &lo, &hi, &diff);
-    if (forced)
-        note_forced(k->g.ev, k->g.at, k->g.ev->delayed ? metric_name(b->labels) : STR_EMPTY, lo, hi, diff,
-                    frame_time(k->g.f, i));
+        return classic_fraction(k->lower[i], k->upper[i], k->scratch, n);
+
+    struct classic_repair repair;
+    double v = classic_quantile(k->q[i], k->scratch, n, &repair);
+    if (repair.buckets)
+        note_forced(k->g.ev, k->g.at, metric, repair.lowest_bound, repair.highest_bound,
+                    repair.largest_decrease, frame_time(k->g.f, i));
     return v;
+}
+
+static double native_value(struct bucket_call *k, struct str metric, size_t i,
+                           const struct float_histogram *h)
+{
+    struct native_estimate e =
+        k->q ? native_quantile(k->q[i], h) : native_fraction(k->lower[i], k->upper[i], h);
+    if (e.info)
+        note_info(k->g.ev, k->g.at, "%s%.*s", e.info, STR_ARG(note_metric(k->g.ev, metric)));
+    return e.value;
 }
 
 static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *b, struct str label, struct str value)
@@ -546,11 +576,10 @@ static bool bucket_group_emit(struct bucket_call *k, const struct bucket_group *
             note_warning(ev, k->g.at, "vector contains a mix of classic and native histograms%.*s",
                          STR_ARG(note_metric(ev, metric)));
         } else if (h) {
-            column_set(out, i, k->q ? histogram_quantile_of(ev, k->q[i], h, metric, k->g.at)
-                                    : histogram_fraction_of(ev, k->lower[i], k->upper[i], h, metric, k->g.at));
+            column_set(out, i, native_value(k, metric, i, h));
             cells++;
         } else if (n) {
-            column_set(out, i, bucket_value(k, b, i, n));
+            column_set(out, i, classic_value(k, metric, i, n));
             cells++;
         }
     }
