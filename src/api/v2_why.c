@@ -411,11 +411,19 @@ static enum fate fate_of(const struct subject *s, const struct said *t)
     return t->refused.at ? NOT_REACHED : t->earlier.part == HISTORY_PART_FIRING ? TOLD_EARLIER : NOT_TOLD;
 }
 
+/* The event of a delivered notification has a text only if one of its templates failed to render. */
+static void say_template_error(struct buf *text, const struct attempt *sent)
+{
+    if (sent->event.text.n)
+        buf_printf(text, ", %.*s", STR_ARG(sent->event.text));
+}
+
 static enum outcome say_end(const struct said *t, struct buf *text)
 {
     if (t->end_told.at && t->end_told.at >= t->told.at) {
         say_time(text, "its end was told ", t->end_told.at);
-        return PASSES;
+        say_template_error(text, &t->end_told);
+        return t->end_told.event.text.n ? OPEN : PASSES;
     }
     if (t->end_unknown.at) {
         buf_c(text, "whether its end was told is not known");
@@ -442,6 +450,8 @@ static void say_fate(const struct subject *s, const struct said *t, enum fate fa
         buf_c(text, " (by a route that it does not take now)");
     if (fate == NOT_REACHED)
         buf_printf(text, ": %.*s%s", STR_ARG(t->refused.event.text), was_told(s, t) ? "; it was told of this alert before" : "");
+    if (fate == TOLD)
+        say_template_error(text, &t->told);
     if (end_matters(s, t)) {
         buf_c(text, "; ");
         say_end(t, text);
@@ -592,6 +602,7 @@ static void write_told(const struct subject *s, const struct said *t, struct jso
         buf_c(text, "told");
         listing_event_counts(text, &t->told.event);
         say_event(text, " ", &t->told.event);
+        say_template_error(text, &t->told);
     } else if (fate == TOLD) {
         say_time(text, "told, as the notification log says, ", t->logged->at);
     } else if (fate == TOLD_EARLIER) {
@@ -603,7 +614,7 @@ static void write_told(const struct subject *s, const struct said *t, struct jso
     } else {
         buf_c(text, s->row ? "not told yet" : "not told");
     }
-    step(out, "sent", fates[fate].outcome, text);
+    step(out, "sent", fate == TOLD && t->told.event.text.n ? OPEN : fates[fate].outcome, text);
     if (fate == TOLD && was_told_twice(t)) {
         buf_str(text, t->name);
         say_event(text, ": also told ", &t->twin.event);

@@ -23,7 +23,7 @@
 enum history_kind {
     HISTORY_FIRING,   /* labels; seconds: how long before this event it began, as its sender says */
     HISTORY_RESOLVED, /* labels; seconds: how long before this event it ran out, or was resolved at another replica */
-    HISTORY_SENT,     /* group (its key), receiver ("pager/webhook[0]"), count of alerts and their list, seconds */
+    HISTORY_SENT,     /* group (its key), receiver ("pager/webhook[0]"), count of alerts and their list, seconds; text: a template error */
     HISTORY_REFUSED,  /* the same; text: the error of an attempt that did not go well */
     HISTORY_SILENCED, /* group (the silence's id), text: "by ann: being replaced", labels empty */
     HISTORY_SILENCE_OVER,

@@ -764,7 +764,7 @@ void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall, co
     if (res->verdict == SEND_DONE) {
         r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
         r->data_count = res->data_count;
-        notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush, r, STR_EMPTY);
+        notify_notice(out, r->attempts > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT, r->flush, r, res->error);
         out->v[out->n - 1].notice.seconds = res->seconds;
         if (nt->options.events)
             tell_event(nt, wall, r);

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/metric_of_process.h"
 #include "base/stopwatch.h"
 #include "io/clock_io.h"
 #include "io/dns.h"
@@ -27,6 +28,10 @@
 #define STEPS_MAX     64
 #define RENDERERS_MAX 8
 #define ANSWER_MS     1000 /* for a request that leaves at the flush's end: unanswered, it would be sent again by the next */
+
+static struct metric_vec *template_errors;
+METRIC_OF_PROCESS(COUNTER, template_errors, "tocsin_notification_template_errors_total",
+                  "Number of notification attempts in which a template failed to render.", .vec_labels = "integration");
 
 /* What an attempt needs from begin() on, in its arena. */
 struct work {
@@ -136,8 +141,38 @@ static void running_free(struct running *r)
 
 static void route_label_failed(void *arg, struct str name, const struct err *err)
 {
-    const struct running *r = arg;
-    log_error("Failed to render route label", LOG_STR("receiver", r->a.n->receiver), LOG_STR("label", name), LOG_ERR(err));
+    struct running *r = arg;
+    send_record_template_error(&r->work->at, arena_printf(&r->arena, "route label %.*s", STR_ARG(name)), err);
+}
+
+static struct counter *template_errors_of(const char *integration)
+{
+    const struct str label = str_c(integration);
+    return metric_vec_counter(template_errors, &label);
+}
+
+/* Logs and counts the attempt's template error, if it had one. Returns `error`, the error text of the result, with the template error
+ * added; the history and `alert why` show that text.
+ *
+ * Most integrations fail the attempt on a template error, but some send what they could render, as Alertmanager does. */
+static struct str report_template_error(struct running *r, struct str error)
+{
+    if (!r->work || r->work->at.template_error.n == 0)
+        return error;
+
+    struct str cause = r->work->at.template_error, field = r->work->at.template_error_field;
+    struct str text = arena_printf(&r->arena, "%.*s%s%.*s", STR_ARG(field), field.n ? ": " : "", STR_ARG(cause));
+    const struct notify_integration *integration = r->a.integration;
+    counter_add_shared(template_errors_of(integration->name), 1);
+    log_error("Failed to render notification template", LOG_STR("receiver", r->a.n->receiver),
+              LOG_STR("integration", arena_printf(&r->arena, "%s[%u]", integration->name, integration->idx)),
+              LOG_STR("aggrGroup", r->a.n->group_key), LOG_STR("err", text));
+
+    if (error.n == 0)
+        return arena_printf(&r->arena, "with a template error: %.*s", STR_ARG(text));
+    if (str_contains(error, cause))
+        return error;
+    return arena_printf(&r->arena, "%.*s; the notification had a template error: %.*s", STR_ARG(error), STR_ARG(text));
 }
 
 static void answer(struct running *r, enum send_verdict verdict, const struct send_error *why)
@@ -147,7 +182,7 @@ static void answer(struct running *r, enum send_verdict verdict, const struct se
         .attempt = r->a.id,
         .verdict = verdict,
         .reason = why->reason,
-        .error = verdict == SEND_DONE ? STR_EMPTY : err_text(&why->err),
+        .error = report_template_error(r, verdict == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
         .data = r->work ? r->work->at.data : NULL,
         .data_count = r->work ? r->work->at.data_count : 0,
         .seconds = stopwatch_seconds(r->watch),
@@ -401,6 +436,8 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
     io->dns = dns_new(l);
     io->smtp = smtp_client_new(l, io->dns);
     io->cache = send_cache_new();
+    for (size_t i = 0; i < RECEIVER_KINDS; i++) /* Series that start at zero let increase() see the first error. */
+        (void)template_errors_of(receiver_rows[i]->name);
     return io;
 }
 

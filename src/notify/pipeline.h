@@ -147,7 +147,7 @@ struct notify_result {
     uint64_t attempt;
     enum send_verdict verdict; /* SEND_DONE, SEND_RETRY, SEND_FAIL */
     enum send_reason reason;   /* of a failure */
-    struct str error;          /* of a failure, in upstream's words */
+    struct str error;          /* Of a failure, in upstream's words. Of a success, its template error, if any. */
     const struct nflog_value *data; /* of a success: into the log entry */
     size_t data_count;
     double seconds;            /* how long it took */

@@ -87,6 +87,8 @@ struct send_attempt {
     /* What goes into the nflog entry; starts as the notification's data. */
     struct nflog_value *data;
     size_t data_count;
+    /* The first template error of the attempt and the field that caused it, in the arena. Each is empty if there is none. */
+    struct str template_error, template_error_field;
 };
 
 struct receiver_defaults; /* receivers_config.h */

@@ -38,6 +38,25 @@ static bool quarter_alerts(struct arena *a, struct render_data *d)
     return n < all;
 }
 
+void send_record_template_error(struct send_attempt *at, struct str field, const struct err *err)
+{
+    if (at->template_error.n)
+        return;
+    at->template_error = arena_str(at->arena, err_text(err));
+    at->template_error_field = arena_str(at->arena, field);
+}
+
+/* Returns the key of the integration's string field that holds `text`, which is compared by address. Returns an empty string if the
+ * text is nested in a list, map or object. */
+static struct str field_of(const struct send_attempt *at, struct str text)
+{
+    const struct bind_type *type = &at->row->bind;
+    for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
+        if (f->kind == BIND_KIND_STR && ((const struct str *)(const void *)((const char *)at->config + f->offset))->p == text.p)
+            return str_c(f->key);
+    return STR_EMPTY;
+}
+
 /* The larger the storm, the more it matters that somebody hears of it: a text that is past a limit is made again of fewer alerts.
  * What remains is still more than most services take. */
 static struct str render(struct send_render *r, struct str text, bool html)
@@ -55,6 +74,8 @@ static struct str render(struct send_render *r, struct str text, bool html)
             break;
         buf_reset(&b);
     }
+    if (r->failed)
+        send_record_template_error(r->at, field_of(r->at, text), &r->err);
     if (!r->failed && data.alerts_count < r->data.alerts_count)
         log_warn("A template was given only the first alerts of a group", LOG_STR("receiver", r->at->n->receiver),
                  LOG_INT("given", data.alerts_count), LOG_INT("num_alerts", r->data.alerts_count), LOG_ERR(&r->err));

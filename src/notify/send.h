@@ -28,6 +28,9 @@ struct send_render {
     bool failed;
     struct err err;
 };
+/* Records a template error in at->template_error, unless the attempt already has one. `field` names the configuration field and may be
+ * empty. The rendering functions below call it, so a receiver does not have to; notify_io.c reports the error when the attempt ends. */
+void send_record_template_error(struct send_attempt *at, struct str field, const struct err *err);
 /* Over the first alerts_max alerts of the notification (0: all). */
 void send_render_init(struct send_render *r, struct send_attempt *at, size_t alerts_max);
 /* The rendered text, of the first alerts only if all are past a limit of templates; on failure what was written before it. */

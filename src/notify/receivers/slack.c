@@ -1,6 +1,6 @@
 /* Slack: one attachment by incoming webhook or chat.postMessage; later ones may update the first message.
  *
- * Template errors are never reported, as upstream: the failing field keeps what it had, later ones are empty, and the
+ * A template error does not fail the attempt, as in Alertmanager: the failing field keeps what it had, later ones are empty, and the
  * message goes out. So fields are rendered in upstream's order (render_all), which is not the order of the JSON. */
 #include "notify/receivers_config.h"
 #include "notify/send.h"
