@@ -10,8 +10,10 @@
 #include "alertmanager/alert_half.h"
 #include "app/check.h"
 #include "app/confine.h"
+#include "app/data_dirs.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "config/lint.h"
 #include "crypto/aead.h"
 #include "http/url.h"
 #include "io/clock_io.h"
@@ -47,7 +49,9 @@ struct app_stats {
 };
 
 struct app {
-    const struct options *o;
+    struct options options;  /* The command line, with the data directories chosen at startup. */
+    const struct options *o; /* Points to `options`. */
+    struct str config_names; /* The paths of the configuration files, separated by commas, for messages. */
     struct process process;
     struct signals *signals;
     struct arena arena; /* texts that live as long as the process */
@@ -98,35 +102,67 @@ static void log_notices(const struct notices *ns, struct str file)
     }
 }
 
-/* place (may be NULL): gets a line that says where the error is, if upstream's words for it do not. */
+static struct str join_paths(struct arena *arena, struct str_list paths)
+{
+    struct buf joined = { 0 };
+    for (size_t i = 0; i < paths.n; i++)
+        buf_printf(&joined, "%s%.*s", i ? "," : "", STR_ARG(paths.v[i]));
+    return arena_str_take(arena, &joined);
+}
+
+static void warn_of_finding(void *arg, const struct config_finding *finding)
+{
+    (void)arg;
+    log_warn("Found a mistake in the configuration", LOG_STR("file", finding->file), LOG_INT("line", finding->line),
+             LOG_STR("field", finding->field), LOG_STR("err", finding->message));
+}
+
+/* Appends a line with the file, line number and field of the error, if the loader found them. */
+static void append_error_place(struct buf *place, const struct config_input *input)
+{
+    for (size_t i = 0; i < input->notices->n; i++) {
+        if (input->notices->v[i].kind != NOTICE_PLACE)
+            continue;
+        buf_printf(place, "\n%.*s: ", STR_ARG(input->path));
+        notice_write(place, &input->notices->v[i]);
+    }
+}
+
+/* Reads and loads all configuration files, and logs their notices. `place` may be NULL; see append_error_place(). */
 static bool read_config(struct app *a, struct config **c, struct buf *place, struct err *err)
 {
-    struct buf text = { 0 };
-    struct notices notices;
-    const struct config_options options = { .path = a->o->config_file,
-                                            .matcher_mode = features_matcher_mode(&a->process.features),
+    const struct str_list *files = &a->o->config_files;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct config_input *inputs = arena_alloc_array(&arena, files->n, sizeof *inputs);
+    bool ok = true;
+    for (size_t i = 0; i < files->n; i++) {
+        struct buf text = { 0 };
+        ok = ok && fs_read_file(fs_posix(), files->v[i], CONFIG_FILE_MAX, &text, err);
+        inputs[i] = (struct config_input){ files->v[i], arena_str_take(&arena, &text), ARENA_NEW(&arena, struct notices) };
+        notices_init(inputs[i].notices);
+    }
+
+    const struct config_options options = { .matcher_mode = features_matcher_mode(&a->process.features),
                                             .fs = fs_posix(),
                                             .local_zone = zones_get(STR("Local")),
                                             .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
                                             .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
                                             .tsdb_path_given = a->o->tsdb_path_given || (a->has_prometheus && !a->has_alerts),
                                             .environment = env_get };
-    notices_init(&notices);
-    bool ok = fs_read_file(fs_posix(), a->o->config_file, CONFIG_FILE_MAX, &text, err) &&
-              config_load(buf_view(&text), &options, c, &notices, err);
+    ok = ok && config_load_files(inputs, files->n, &options, c, err);
     if (ok && a->o->agent && !prometheus_config_check_agent(&(*c)->prometheus, err)) {
         config_release(*c);
         ok = false;
     }
-    log_notices(&notices, a->o->config_file);
-    for (size_t i = 0; place && i < notices.n; i++) {
-        if (notices.v[i].kind != NOTICE_PLACE)
-            continue;
-        buf_printf(place, "\n%.*s: ", STR_ARG(a->o->config_file));
-        notice_write(place, &notices.v[i]);
+
+    for (size_t i = 0; i < files->n; i++) {
+        log_notices(inputs[i].notices, inputs[i].path);
+        if (place)
+            append_error_place(place, &inputs[i]);
+        notices_deinit(inputs[i].notices);
     }
-    notices_deinit(&notices);
-    buf_deinit(&text);
+    arena_deinit(&arena);
     return ok;
 }
 
@@ -143,14 +179,15 @@ static bool load_same_halves(void *arg, struct config **c, struct err *err)
     auto_reload_reading(a->auto_reload);
     if (!read_config(a, c, &place, err)) {
         if (!a->has_alerts && err->code == ERR_INVALID)
-            err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->o->config_file));
+            err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
         if (!a->has_alerts)
-            err_wrap(err, "couldn't load configuration (--config.file=%s)", bind_quote(a->o->config_file).text);
+            err_wrap(err, "couldn't load configuration (--config.file=%s)", bind_quote(a->config_names).text);
         err_set(err, err->code, "%s%.*s", err->text, STR_ARG(buf_view(&place)));
         buf_deinit(&place);
         return false;
     }
     confine_reloaded(*c);
+    config_lint(*c, fs_posix(), warn_of_finding, NULL);
     bool alerts = (*c)->alert_half, prometheus = (*c)->prometheus.present;
     if (alerts == a->has_alerts && prometheus == a->has_prometheus)
         return true;
@@ -273,7 +310,14 @@ static bool bind_listeners(struct app *a, struct err *err)
     };
     buf_deinit(&shown);
     a->server = http_server_new(&config, err);
-    return a->server != NULL;
+    if (!a->server)
+        return false;
+
+    struct str *bound = arena_alloc_array(&a->arena, n, sizeof *bound);
+    for (size_t i = 0; i < n; i++)
+        bound[i] = arena_str(&a->arena, http_server_address(a->server, i));
+    a->process.listen_addresses = (struct str_list){ bound, n };
+    return true;
 }
 
 static bool is_quote(char c)
@@ -478,6 +522,7 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
 {
     a->has_alerts = c->alert_half;
     a->has_prometheus = c->prometheus.present;
+    data_dirs_choose(&a->options, c, fs_posix());
     if (!check_options(a->o, &a->process.features, a->has_prometheus, err) ||
         !(features_check_names(&a->process.features, a->has_prometheus, err) || err_wrap(err, "error parsing the feature flag list")) ||
         !check_flags(c, a->o, err))
@@ -487,6 +532,8 @@ static bool prepare(struct app *a, const struct config *c, struct err *err)
 
     log_info(a->has_alerts ? "Starting Alertmanager" : "Starting Prometheus Server",
              LOG_STR("version", STR("tocsin " TOCSIN_VERSION)));
+    data_dirs_log(a->o, c);
+    config_lint(c, fs_posix(), warn_of_finding, NULL);
     if (a->o->sandbox)
         confine_begin(a->o, c, load_config, a);
     if (!a->has_prometheus && a->o->memory_limit_bytes)
@@ -523,14 +570,16 @@ int app_run(const struct options *options, const char *commit)
     struct app *a = MEM_NEW(struct app);
     char host[256] = "";
     struct err err = { 0 };
-    a->o = options;
+    a->options = *options;
+    a->o = &a->options;
     arena_init(&a->arena, ARENA_NO_LIMIT);
+    a->config_names = join_paths(&a->arena, options->config_files);
     a->build_info = (struct metric_desc)METRIC(GAUGE, struct app_stats, build_info, "tocsin_build_info", "Always 1. The labels identify this build of tocsin.");
     a->build_info.labels = arena_printf(&a->arena, "compiler=gcc,revision=%s,version=" TOCSIN_VERSION, commit).p;
-    a->process = (struct process){ .options = options, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main") };
+    a->process = (struct process){ .options = a->o, .fs = fs_posix(), .registry = metric_registry_new(), .loop = loop_new("main") };
     a->process.wants_memory = &a->wants_memory;
     a->process.hostname = gethostname(host, sizeof host - 1) == 0 ? arena_str(&a->arena, str_c(host)) : STR("localhost");
-    a->process.reload = reload_new(&(struct reload_options){ .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = options->config_file });
+    a->process.reload = reload_new(&(struct reload_options){ .loop = a->process.loop, .load = load_same_halves, .arg = a, .path = a->config_names });
     crypto_init();
     crypto_random(&a->process.seed, sizeof a->process.seed);
     a->signals = signals_new(a->process.loop, on_signal, a, &err);

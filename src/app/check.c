@@ -4,6 +4,7 @@
 
 #include "alertmanager/generation.h"
 #include "base/num.h"
+#include "config/lint.h"
 #include "gossip/gossip.h"
 #include "http/ip.h"
 #include "io/fs_posix.h"
@@ -166,16 +167,39 @@ static bool check_clients(const struct config *c, struct err *err)
            remote_reading_check(c, err) && alert_delivery_check(c, err) && scraping_check(c, err);
 }
 
-static bool check_rules(const struct config *c, const struct features *f, struct err *err)
+static void print_finding(void *count, const struct config_finding *finding)
 {
-    const struct rules_load_options options = { .fs = fs_posix(), .features = prometheus_promql_features(f) };
-    struct rules_loaded *rules = rules_load(c, &options, err);
-    if (rules)
-        rules_loaded_free(rules);
-    return rules != NULL;
+    ++*(size_t *)count;
+    fprintf(stderr, "error: %.*s:%u: %.*s: %.*s\n", STR_ARG(finding->file), finding->line, STR_ARG(finding->field),
+            STR_ARG(finding->message));
 }
 
-static bool say_prometheus_half(const struct config *c, const struct options *o, const struct features *f, struct err *err)
+/* Most errors of the rule file parser begin with "line:column: ". */
+static void print_rule_error(void *count, struct str file, struct str error)
+{
+    ++*(size_t *)count;
+    fprintf(stderr, "error: %.*s:%s%.*s\n", STR_ARG(file), error.n && ascii_is_digit(error.p[0]) ? "" : " ", STR_ARG(error));
+}
+
+/* Prints every mistake in templates and rule files, so that one run shows all of them. */
+static bool check_templates_and_rules(const struct config *c, const struct features *f, struct err *err)
+{
+    size_t count = 0;
+    config_lint(c, fs_posix(), print_finding, &count);
+
+    const struct rules_load_options options = { .fs = fs_posix(), .features = prometheus_promql_features(f),
+                                                .report = print_rule_error, .report_arg = &count };
+    struct rules_loaded *rules = rules_load(c, &options, err);
+    bool ok = rules != NULL;
+    if (rules)
+        rules_loaded_free(rules);
+
+    if (count)
+        return err_set(err, ERR_INVALID, "found %zu error%s in the configuration", count, count == 1 ? "" : "s");
+    return ok;
+}
+
+static bool say_prometheus_half(const struct config *c, const struct options *o, struct err *err)
 {
     const struct prometheus_config *p = &c->prometheus;
     if (!p->present) {
@@ -205,7 +229,7 @@ static bool say_prometheus_half(const struct config *c, const struct options *o,
     printf("%s\n  data: %.*s\n", before[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
     static const char *const left[] = { "lock", "wal", "chunks_head", "wbl", NULL };
     return check_left(o->tsdb_path, left, R_OK | W_OK, err) && check_logs(c, err) && check_clients(c, err) &&
-           check_rules(c, f, err) && say_bucket(c, o, err);
+           say_bucket(c, o, err);
 }
 
 static void say_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
@@ -237,11 +261,14 @@ bool check_flags(const struct config *c, const struct options *o, struct err *er
 bool check_and_say(const struct config *c, const struct options *o, const struct features *f, struct err *err)
 {
     bool tls = false;
-    printf("configuration: %.*s\n", STR_ARG(o->config_file));
+    if (!check_templates_and_rules(c, f, err))
+        return false;
+    for (size_t i = 0; i < o->config_files.n; i++)
+        printf("configuration: %.*s\n", STR_ARG(o->config_files.v[i]));
     if (!say_alert_half(c, o, err) || !check_web_file(o, &tls, err) ||
         !check_addresses("web.listen-address", o->web_listen_addresses, err))
         return false;
-    if (!say_prometheus_half(c, o, f, err))
+    if (!say_prometheus_half(c, o, err))
         return false;
     struct err secret = { 0 };
     secret_files_check(c, say_secret, &secret);

@@ -143,7 +143,7 @@ static bool has_prometheus_section(const struct yaml_node *root)
 /* ---- Checks of the whole ---- */
 
 static bool finish_integrations(struct config *c, struct config_receiver *r, enum receiver_kind kind,
-                                struct err *err)
+                                struct str base, struct err *err)
 {
     const struct receiver_row *row = receiver_rows[kind];
     for (size_t i = 0; i < r->kinds[kind].n; i++) {
@@ -153,7 +153,7 @@ static bool finish_integrations(struct config *c, struct config_receiver *r, enu
         if (common->is_null)
             return err_set_at(err, ERR_INVALID, line, 0, "missing %s config", row->name);
         if (common->http_config && !row->keeps_paths)
-            http_client_config_resolve(common->http_config, c->base, &c->arena);
+            http_client_config_resolve(common->http_config, base, &c->arena);
         if (!row->finish(integration, &c->global.receivers, &c->arena, err)) {
             err->line = line;
             return false;
@@ -162,7 +162,7 @@ static bool finish_integrations(struct config *c, struct config_receiver *r, enu
     return true;
 }
 
-static bool finish_receivers(struct config *c, struct err *err)
+static bool finish_receivers(struct config *c, struct str base, struct err *err)
 {
     for (size_t i = 0; i < c->receivers_count; i++) {
         struct config_receiver *r = &c->receivers[i];
@@ -170,7 +170,7 @@ static bool finish_receivers(struct config *c, struct err *err)
             return err_set_at(err, ERR_INVALID, r->line, 0, "notification config name %s is not unique",
                               bind_quote(r->name).text);
         for (size_t k = 0; k < RECEIVER_KINDS; k++)
-            if (!finish_integrations(c, r, receiver_check_order[k], err))
+            if (!finish_integrations(c, r, receiver_check_order[k], base, err))
                 return false;
     }
     return true;
@@ -191,19 +191,28 @@ static bool name_is_known(const void *arg, struct str name)
     return map_get(arg, name) != NULL;
 }
 
-static bool check_alert_half(struct config *c, struct map *intervals, struct err *err)
+static bool check_alert_half(struct config *c, struct config_cursor *cursor, struct map *intervals, struct err *err)
 {
-    if (!receiver_defaults_check(&c->global.receivers, err) || !finish_receivers(c, err))
+    config_cursor_set(cursor, NULL); /* The keys of `global` may come from several files. */
+    if (!receiver_defaults_check(&c->global.receivers, err) ||
+        !finish_receivers(c, config_cursor_section(cursor, "receivers"), err))
         return false;
+
+    config_cursor_section(cursor, "route");
     if (!c->route)
         return err_set(err, ERR_INVALID, "no routes provided");
     if (!route_config_check_root(c->route, err) ||
         !route_config_check_receivers(c->route, name_is_known, &c->receivers_by_name, err))
         return false;
-    if (!unique_intervals(c->mute_time_intervals, c->mute_time_intervals_count, "mute time interval", intervals,
-                          err) ||
-        !unique_intervals(c->time_intervals, c->time_intervals_count, "time interval", intervals, err))
+
+    config_cursor_section(cursor, "mute_time_intervals");
+    if (!unique_intervals(c->mute_time_intervals, c->mute_time_intervals_count, "mute time interval", intervals, err))
         return false;
+    config_cursor_section(cursor, "time_intervals");
+    if (!unique_intervals(c->time_intervals, c->time_intervals_count, "time interval", intervals, err))
+        return false;
+
+    config_cursor_section(cursor, "route");
     if (!route_config_check_intervals(c->route, name_is_known, intervals, err))
         return false;
     if (c->route->continues)
@@ -243,31 +252,33 @@ static void notice_rule_names(const struct config *c, struct notices *notices)
     map_deinit(&seen);
 }
 
-static void resolve_paths(struct config *c)
+static void resolve_paths(struct config *c, struct config_cursor *cursor)
 {
-    c->templates = config_resolve_globs(&c->arena, c->base, c->templates);
+    c->templates = config_resolve_globs(&c->arena, config_cursor_section(cursor, "templates"), c->templates);
+
+    struct str base = config_cursor_section(cursor, "event_recorder");
     if (c->event_recorder && bind_is_zero(&event_recorder_config_bind, c->event_recorder))
         c->event_recorder = NULL;
     struct event_recorder_config *events = c->event_recorder;
     for (size_t i = 0; events && i < events->file_outputs_count; i++)
-        events->file_outputs[i].path = http_join_dir(&c->arena, c->base, events->file_outputs[i].path);
+        events->file_outputs[i].path = http_join_dir(&c->arena, base, events->file_outputs[i].path);
     for (size_t i = 0; events && i < events->webhook_outputs_count; i++)
         if (events->webhook_outputs[i].http_config)
-            http_client_config_resolve(events->webhook_outputs[i].http_config, c->base, &c->arena);
+            http_client_config_resolve(events->webhook_outputs[i].http_config, base, &c->arena);
     for (size_t i = 0; events && i < events->kafka_outputs_count; i++)
         if (events->kafka_outputs[i].tls_config)
-            http_tls_config_resolve(events->kafka_outputs[i].tls_config, c->base, &c->arena);
+            http_tls_config_resolve(events->kafka_outputs[i].tls_config, base, &c->arena);
 }
 
 /* What the sections need before they can be checked against each other. */
-static void prepare(struct config *c, const struct config_options *options)
+static void prepare(struct config *c, const struct config_options *options, struct config_cursor *cursor)
 {
     struct receiver_defaults *global = &c->global.receivers;
     if (!global->http_config) {
         global->http_config = ARENA_NEW(&c->arena, struct http_client_config);
         http_client_config_init(global->http_config);
     }
-    http_client_config_resolve(global->http_config, c->base, &c->arena);
+    http_client_config_resolve(global->http_config, config_cursor_global(cursor, "http_config"), &c->arena);
     struct scrape_settings *scrape = &c->global.prometheus.scrape;
     if (scrape->extra_metrics == TRISTATE_ABSENT)
         scrape->extra_metrics = options->extra_scrape_metrics ? TRISTATE_TRUE : TRISTATE_FALSE;
@@ -277,16 +288,17 @@ static void prepare(struct config *c, const struct config_options *options)
     global_config_fill(&c->global);
 }
 
-static bool compose_alert_half(struct config *c, struct notices *notices, struct err *err)
+static bool compose_alert_half(struct config *c, struct config_cursor *cursor, struct err *err)
 {
     struct map intervals = { 0 };
-    bool ok = check_alert_half(c, &intervals, err);
+    bool ok = check_alert_half(c, cursor, &intervals, err);
     if (ok) {
         mark_used(c->route, &c->receivers_by_name);
         for (size_t i = 0; i < c->receivers_count; i++)
             if (c->receivers[i].used)
                 use_integrations(c, &c->receivers[i]);
-        notice_rule_names(c, notices);
+        config_cursor_section(cursor, "inhibit_rules");
+        notice_rule_names(c, cursor->binding->notices);
     }
     map_deinit(&intervals);
     return ok;
@@ -300,7 +312,8 @@ static void config_free(struct config *c)
     for (struct config_file *f = c->files; f; f = f->next)
         yaml_doc_deinit(&f->doc);
     map_deinit(&c->receivers_by_name);
-    yaml_doc_deinit(&c->doc);
+    for (size_t i = 0; i < c->sources_count; i++)
+        yaml_doc_deinit(&c->sources[i].doc);
     arena_deinit(&c->arena);
     mem_free(c);
 }
@@ -311,10 +324,8 @@ static void take_sections(struct config *c, const struct config *sections)
     struct config own = *c;
     *c = *sections;
     c->arena = own.arena;
-    c->doc = own.doc;
-    c->path = own.path;
-    c->base = own.base;
-    c->hash = own.hash;
+    c->sources = own.sources;
+    c->sources_count = own.sources_count;
     atomic_init(&c->refs, 1);
 }
 
@@ -325,61 +336,137 @@ static void notice_place(struct notices *notices, struct str field, const struct
         notice_add(notices, NOTICE_PLACE, err->line, NULL, 0, "%.*s%s%s", STR_ARG(field), field.n ? ": " : "", err->text);
 }
 
-static bool finish_prometheus_half(struct config *c, const struct config_options *options, struct binding *b,
-                                   struct err *err)
+static bool finish_prometheus_half(struct config *c, const struct yaml_node *root, const struct config_options *options,
+                                   struct config_cursor *cursor, struct err *err)
 {
-    const struct yaml_node *global = yaml_get(c->doc.root, STR("global"));
-    const struct prometheus_compose with = { .global = &c->global.prometheus, .base = c->base, .fs = options->fs,
-                                             .environment = options->environment, .binding = b, .files = &c->files };
+    const struct yaml_node *global = yaml_get(root, STR("global"));
+    const struct prometheus_compose with = { .global = &c->global.prometheus, .cursor = cursor, .fs = options->fs,
+                                             .environment = options->environment, .binding = cursor->binding, .files = &c->files };
     if (!global || bind_is_null(global)) /* upstream's defaults say more than those of a `global` that is there */
         c->global.prometheus.scrape.escaping = name_escaping_text(ESCAPE_ALLOW_UTF8);
     if (c->tracing && c->tracing->tls_config)
-        http_tls_config_resolve(c->tracing->tls_config, c->base, &c->arena);
+        http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"), &c->arena);
     return prometheus_config_finish(&c->prometheus, &with, err);
 }
 
-static bool load_bound(struct config *c, const struct config_options *options, struct binding *b, struct err *err)
+static bool bind_sections(struct binding *b, const struct yaml_node *root, struct config *sections, struct err *err)
 {
-    struct config sections = { 0 };
-    if (!bind_document(b, &config_bind, c->doc.root, &sections, err)) {
+    bool ok = bind_document(b, &config_bind, root, sections, err);
+    if (!ok)
         notice_place(b->notices, b->field, err);
-        return false;
+    return ok;
+}
+
+/* Binds the cursor's file on its own and discards the result. The binder's errors and notices carry only a line number, so this is
+ * how they are attributed to one of several files. */
+static bool check_source(const struct config_cursor *cursor, struct err *err)
+{
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct binding b = { .arena = &arena, .notices = cursor->binding->notices, .env = cursor->binding->env };
+    struct config sections = { 0 };
+    bool ok = bind_sections(&b, cursor->current->doc.root, &sections, err);
+
+    bind_cleanups_run(b.cleanups);
+    arena_deinit(&arena);
+    return ok;
+}
+
+/* Parses the files into c->sources and sets *root to the tree that combines them. */
+static bool parse_sources(struct config *c, struct config_cursor *cursor, const struct yaml_node **root, struct err *err)
+{
+    for (size_t i = 0; i < cursor->count; i++) {
+        struct config_source *source = &c->sources[c->sources_count++];
+        source->path = arena_str(&c->arena, cursor->inputs[i].path);
+        source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
+        config_cursor_set(cursor, source);
+        if (!yaml_parse(&source->doc, cursor->inputs[i].text, err) || (cursor->count > 1 && !check_source(cursor, err)))
+            return false;
     }
+
+    *root = c->sources[0].doc.root;
+    if (cursor->count == 1)
+        return true;
+
+    config_cursor_set(cursor, NULL);
+    cursor->binding->notices = NULL; /* check_source() has already reported them. */
+    return config_sources_merge(c->sources, c->sources_count, &c->arena, root, err);
+}
+
+/* Computes config.hash, as described in config.h. */
+static double hash_inputs(const struct config_cursor *cursor)
+{
+    struct buf text = { 0 };
+    for (size_t i = 0; i < cursor->count; i++) {
+        const struct yaml_node *root = cursor->sources[i].doc.root;
+        if (cursor->count == 1 || has_alert_section(root) || global_config_names_alertmanager(yaml_get(root, STR("global"))))
+            buf_str(&text, cursor->inputs[i].text);
+    }
+
+    double hash = config_hash(buf_view(&text));
+    buf_deinit(&text);
+    return hash;
+}
+
+static bool load(struct config *c, const struct config_options *options, struct config_cursor *cursor, struct err *err)
+{
+    const struct yaml_node *root;
+    struct config sections = { 0 };
+    if (!parse_sources(c, cursor, &root, err) || !bind_sections(cursor->binding, root, &sections, err))
+        return false;
     take_sections(c, &sections);
-    const struct yaml_node *root = c->doc.root;
-    bool empty = !root || bind_is_null(root);
-    c->prometheus.present = options->tsdb_path_given || has_prometheus_section(root);
-    c->alert_half = has_alert_section(root) || !c->prometheus.present;
-    if (empty && c->alert_half)
+    c->hash = hash_inputs(cursor);
+
+    /* A component runs if any of the files would start it. */
+    c->prometheus.present = options->tsdb_path_given;
+    for (size_t i = 0; i < c->sources_count; i++) {
+        c->prometheus.present |= has_prometheus_section(c->sources[i].doc.root);
+        c->alert_half |= has_alert_section(c->sources[i].doc.root);
+    }
+    c->alert_half |= !c->prometheus.present;
+    if (c->alert_half && (!root || bind_is_null(root)))
         return err_set(err, ERR_INVALID, "no route provided in config");
-    prepare(c, options);
-    if ((c->alert_half && !compose_alert_half(c, b->notices, err)) ||
-        (c->prometheus.present && !finish_prometheus_half(c, options, b, err))) {
-        notice_place(b->notices, STR_EMPTY, err);
+
+    prepare(c, options, cursor);
+    if ((c->alert_half && !compose_alert_half(c, cursor, err)) ||
+        (c->prometheus.present && !finish_prometheus_half(c, root, options, cursor, err))) {
+        notice_place(cursor->binding->notices, STR_EMPTY, err);
         return false;
     }
-    resolve_paths(c);
+    resolve_paths(c, cursor);
     return true;
+}
+
+bool config_load_files(const struct config_input *inputs, size_t count, const struct config_options *options,
+                       struct config **out, struct err *err)
+{
+    ASSERT(count > 0);
+    struct config *c = MEM_NEW(struct config);
+    atomic_init(&c->refs, 1);
+    arena_init(&c->arena, ARENA_NO_LIMIT);
+    c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
+
+    struct config_env env = { .matcher_mode = options->matcher_mode, .fs = options->fs, .local = options->local_zone };
+    struct binding b = { .arena = &c->arena, .env = &env };
+    struct config_cursor cursor = { .inputs = inputs, .sources = c->sources, .count = count, .binding = &b };
+    bool ok = load(c, options, &cursor, err);
+    c->cleanups = b.cleanups;
+    if (ok) {
+        *out = c;
+        return true;
+    }
+
+    if (count > 1 && cursor.current)
+        err_wrap(err, "%.*s", STR_ARG(cursor.current->path));
+    config_free(c);
+    return false;
 }
 
 bool config_load(struct str text, const struct config_options *options, struct config **out,
                  struct notices *notices, struct err *err)
 {
-    struct config *c = MEM_NEW(struct config);
-    atomic_init(&c->refs, 1);
-    arena_init(&c->arena, ARENA_NO_LIMIT);
-    c->path = arena_str(&c->arena, options->path);
-    c->base = http_path_clean(&c->arena, fs_dir_of(c->path));
-    c->hash = config_hash(text);
-    struct config_env env = { .matcher_mode = options->matcher_mode, .fs = options->fs, .local = options->local_zone };
-    struct binding b = { .arena = &c->arena, .notices = notices, .env = &env };
-    bool ok = yaml_parse(&c->doc, text, err) && load_bound(c, options, &b, err);
-    c->cleanups = b.cleanups;
-    if (ok)
-        *out = c;
-    else
-        config_free(c);
-    return ok;
+    const struct config_input input = { .path = options->path, .text = text, .notices = notices };
+    return config_load_files(&input, 1, options, out, err);
 }
 
 const struct config *config_retain(const struct config *c)

@@ -1,4 +1,5 @@
-/* The configuration: one file, the union of alertmanager.yml and prometheus.yml, read into one immutable, counted snapshot.
+/* The configuration: the sections of alertmanager.yml and prometheus.yml, read from one or more files (config/sources.h) into one
+ * immutable, reference-counted snapshot.
  * Its sections decide what runs. Every folder owns its struct and its table; here they are composed,
  * checked against each other in upstream's order, and finished (defaults inherited, paths made absolute).
  *
@@ -18,6 +19,7 @@
 #include "config/event_recorder_config.h"
 #include "config/global_config.h"
 #include "config/prometheus_config.h"
+#include "config/sources.h"
 #include "config/tracing_config.h"
 #include "dispatch/route_config.h"
 #include "inhibit/rule_config.h"
@@ -36,7 +38,7 @@
 #define CONFIG_BYTES_MAX YAML_BYTES_MAX
 
 struct config_options {
-    struct str path;         /* of the file: its directory is the base of relative paths; empty: "." */
+    struct str path;         /* config_input.path for config_load(); config_load_files() ignores it */
     enum matcher_mode matcher_mode;
     struct fs *fs;           /* time zones, scrape_config_files; NULL: zone names are not checked, no files are read */
     struct zone *local_zone; /* of the location "Local"; NULL: UTC */
@@ -66,8 +68,8 @@ const void *config_receiver_integration(const struct config_receiver *r, enum re
 struct config {
     atomic_uint refs;
     struct arena arena;
-    struct yaml_doc doc; /* strings and trees are borrowed from it */
-    struct str path, base; /* of the file; the directory it is in */
+    struct config_source *sources; /* The files, in the order given. Strings and trees are borrowed from their documents. */
+    size_t sources_count;
 
     bool alert_half; /* a section of Alertmanager is there */
     struct global_config global;
@@ -76,7 +78,7 @@ struct config {
     size_t inhibit_rules_count;
     struct config_receiver *receivers;
     size_t receivers_count;
-    struct str_list templates; /* globs, resolved against base */
+    struct str_list templates; /* globs, resolved against the directory of their file */
     struct named_interval_config *mute_time_intervals, *time_intervals;
     size_t mute_time_intervals_count, time_intervals_count;
     struct tracing_config *tracing;              /* NULL: none */
@@ -87,13 +89,19 @@ struct config {
     struct config_file *files; /* further files that were read */
     struct map receivers_by_name;
     struct bind_cleanup *cleanups; /* references that the arena cannot give back */
-    double hash; /* alertmanager_config_hash: the first six bytes of the text's MD5, little endian */
+    /* alertmanager_config_hash: the first six bytes, little endian, of the MD5 of the files' text. Beside other files, a file that
+     * configures only the Prometheus component is left out: replicas often differ in its external labels. */
+    double hash;
 };
 
 /* *out has one reference. Notices are appended, on failure too (hints); may be NULL. Errors: ERR_INVALID in upstream's
  * words, ERR_LIMIT. */
 MUST_CHECK bool config_load(struct str text, const struct config_options *options, struct config **out,
                             struct notices *notices, struct err *err);
+/* Loads `count` files, at least one, as one configuration. The inputs are copied. The result and the errors are those of
+ * config_load(). With more than one file, an error message begins with the file that it concerns, if there is one. */
+MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count, const struct config_options *options,
+                                  struct config **out, struct err *err);
 /* Any thread; NULL is fine. */
 const struct config *config_retain(const struct config *c);
 void config_release(const struct config *c);

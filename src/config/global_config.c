@@ -52,12 +52,22 @@ static const struct bind global_fields[] = { ALERT_HALF, PROMETHEUS_HALF };
 static const struct bind alertmanager_fields[] = { ALERT_HALF };
 static const struct bind prometheus_only_fields[] = { PROMETHEUS_HALF };
 
+static size_t count_prometheus_keys(const struct yaml_node *global)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
+        count += yaml_get(global, str_c(prometheus_fields[i].key)) != NULL;
+    return count;
+}
+
 bool global_config_names_prometheus(const struct yaml_node *global)
 {
-    for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
-        if (yaml_get(global, str_c(prometheus_fields[i].key)))
-            return true;
-    return false;
+    return count_prometheus_keys(global) > 0;
+}
+
+bool global_config_names_alertmanager(const struct yaml_node *global)
+{
+    return global && global->n > count_prometheus_keys(global);
 }
 
 /* What upstream has as a pointer is always shown, the others only when they are on. */

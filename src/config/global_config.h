@@ -34,6 +34,8 @@ struct global_config {
 /* Defaults that depend on other keys; also for a file without `global`. */
 void global_config_fill(struct global_config *g);
 bool global_config_names_prometheus(const struct yaml_node *global); /* it has a key of that half; NULL is fine */
+/* Returns true if the mapping has a key that does not belong to the Prometheus component. `global` may be NULL. */
+bool global_config_names_alertmanager(const struct yaml_node *global);
 /* Replaces variables in external labels (config/environment.h). */
 void prometheus_global_expand(struct prometheus_global_config *g, struct str (*environment)(const char *name),
                               struct arena *a, struct notices *notices);

@@ -247,9 +247,10 @@ static bool finish_jobs(struct jobs *j, struct err *err)
 {
     static const char here[] = "main config file";
     const struct prometheus_compose *with = j->with;
+    struct str base = config_cursor_section(with->cursor, "scrape_configs");
     for (size_t i = 0; i < j->p->scrape_configs_count; i++) {
         struct scrape_config *job = &j->p->scrape_configs[i];
-        if (!scrape_config_finish(job, &with->global->scrape, with->base, with->binding->arena, err))
+        if (!scrape_config_finish(job, &with->global->scrape, base, with->binding->arena, err))
             return false;
         if (map_put(&j->files_by_name, job->job_name, (void *)(uintptr_t)here))
             return err_set_at(err, ERR_INVALID, job->line, 0, "found multiple scrape configs with job name %s",
@@ -265,16 +266,26 @@ static bool finish(struct jobs *j, struct err *err)
     const struct prometheus_compose *with = j->with;
     struct arena *a = with->binding->arena;
     enum name_validation names = str_eq(with->global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
-    if (!check_globs(p->rule_files, "rule", err) || !check_globs(p->scrape_config_files, "scrape config", err) ||
-        !finish_jobs(j, err) || !alerting_config_finish(&p->alerting, names, with->base, a, err) ||
-        !remote_writes_finish(p->remote_write, p->remote_write_count, names, with->base, a, err) ||
-        !remote_reads_finish(p->remote_read, p->remote_read_count, with->base, a, err))
+    struct config_cursor *cursor = with->cursor;
+
+    struct str rules_base = config_cursor_section(cursor, "rule_files");
+    if (!check_globs(p->rule_files, "rule", err))
         return false;
+    config_cursor_section(cursor, "scrape_config_files");
+    if (!check_globs(p->scrape_config_files, "scrape config", err) || !finish_jobs(j, err) ||
+        !alerting_config_finish(&p->alerting, names, config_cursor_section(cursor, "alerting"), a, err) ||
+        !remote_writes_finish(p->remote_write, p->remote_write_count, names, config_cursor_section(cursor, "remote_write"), a, err) ||
+        !remote_reads_finish(p->remote_read, p->remote_read_count, config_cursor_section(cursor, "remote_read"), a, err))
+        return false;
+
+    config_cursor_global(cursor, "external_labels");
     prometheus_global_expand(with->global, with->environment, a, with->binding->notices);
+    config_cursor_section(cursor, "otlp");
     if (!otlp_config_finish(&p->otlp, names, err))
         return false;
-    p->rule_files = config_resolve_globs(a, with->base, p->rule_files);
-    p->scrape_config_files = config_resolve_globs(a, with->base, p->scrape_config_files);
+
+    p->rule_files = config_resolve_globs(a, rules_base, p->rule_files);
+    p->scrape_config_files = config_resolve_globs(a, config_cursor_section(cursor, "scrape_config_files"), p->scrape_config_files);
     return read_scrape_files(j, err);
 }
 
@@ -283,9 +294,11 @@ bool prometheus_config_finish(struct prometheus_config *p, const struct promethe
     struct jobs j = { .p = p, .with = with };
     if (p->runtime.gogc == 0)
         p->runtime.gogc = 75;
-    with->global->query_log_file = http_join_dir(with->binding->arena, with->base, with->global->query_log_file);
-    with->global->scrape.failure_log_file =
-        http_join_dir(with->binding->arena, with->base, with->global->scrape.failure_log_file);
+    struct prometheus_global_config *global = with->global;
+    struct arena *a = with->binding->arena;
+    global->query_log_file = http_join_dir(a, config_cursor_global(with->cursor, "query_log_file"), global->query_log_file);
+    global->scrape.failure_log_file =
+        http_join_dir(a, config_cursor_global(with->cursor, "scrape_failure_log_file"), global->scrape.failure_log_file);
     bool ok = finish(&j, err);
     map_deinit(&j.files_by_name);
     return ok;

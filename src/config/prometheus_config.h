@@ -7,6 +7,7 @@
 
 #include "base/fs.h"
 #include "config/global_config.h"
+#include "config/sources.h"
 #include "forward/alerting_config.h"
 #include "remote/remote_config.h"
 #include "scrape/scrape_config.h"
@@ -64,7 +65,7 @@ struct config_file {
 /* What finishing needs beside the sections themselves. */
 struct prometheus_compose {
     struct prometheus_global_config *global;
-    struct str base;                             /* directory of the main file */
+    struct config_cursor *cursor;                /* finds the file that defines each section */
     struct fs *fs;                               /* NULL: scrape_config_files are not read */
     struct str (*environment)(const char *name); /* NULL: nothing is set */
     struct binding *binding;                     /* arena, notices, cleanups */

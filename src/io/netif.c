@@ -106,3 +106,18 @@ bool netif_public_ip(struct ip *ip)
 {
     return pick(false, ip);
 }
+
+bool netif_has_ip(const struct ip *ip)
+{
+    struct ifaddrs *list;
+    if (getifaddrs(&list) != 0)
+        return false;
+
+    bool found = false;
+    for (const struct ifaddrs *i = list; i && !found; i = i->ifa_next) {
+        struct addr a;
+        found = i->ifa_addr && addr_from_sockaddr(&a, i->ifa_addr) && ip_eq(&a.ip, ip);
+    }
+    freeifaddrs(list);
+    return found;
+}

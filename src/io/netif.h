@@ -13,5 +13,7 @@
 MUST_CHECK bool netif_private_ip(struct ip *ip);
 /* The same for addresses that are not private; GetPublicIP(). */
 MUST_CHECK bool netif_public_ip(struct ip *ip);
+/* Returns true if `ip` is assigned to one of the machine's interfaces. */
+bool netif_has_ip(const struct ip *ip);
 
 #endif

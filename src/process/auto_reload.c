@@ -48,7 +48,9 @@ static void add_globs(struct auto_reload *a, struct str_list globs, struct buf *
 static void look_at_config(struct auto_reload *a, struct buf *all)
 {
     buf_reset(all);
-    add_file(a, a->process->options->config_file, all);
+    const struct str_list *files = &a->process->options->config_files;
+    for (size_t i = 0; i < files->n; i++)
+        add_file(a, files->v[i], all);
     add_globs(a, a->named->prometheus.scrape_config_files, all);
 }
 
@@ -70,7 +72,7 @@ static void look(void *arg)
     buf_deinit(&now);
     if (same && !a->failed)
         return;
-    log_info("Reloading because a configuration file has changed", LOG_STR("file", a->process->options->config_file));
+    log_info("Reloading because a configuration file has changed");
     reload_ask(a->process->reload, NULL);
 }
 

@@ -11,7 +11,8 @@
 
 struct options {
     /* both halves */
-    struct str config_file;
+    struct str_list config_files; /* At least one. */
+    bool storage_path_on_command_line, tsdb_path_on_command_line; /* See app/data_dirs.h. */
     bool config_check; /* --config.check, --dry-run: say what would run, and end */
     struct str_list web_listen_addresses; /* empty: :9093 and/or :9090 by what runs */
     bool web_systemd_socket;

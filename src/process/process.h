@@ -18,6 +18,7 @@ struct process {
     struct features features;
     bool is_ruler; /* of Thanos's kind */
     struct str hostname, external_url;
+    struct str_list listen_addresses; /* The bound addresses of the web server, as "ip:port". A ruler has none. */
     uint64_t seed;
     struct fs *fs;
     struct loop *loop; /* main's */

@@ -14,13 +14,16 @@ static void add_group(struct rules_loaded *l, struct rule_group *g)
     l->groups[l->n++] = g;
 }
 
-static void say(struct rules_loaded *l, struct str file, struct str error)
+static void say(struct rules_loaded *l, const struct rules_load_options *o, struct str file, struct str error)
 {
     struct buf b = { 0 };
     buf_printf(&b, "%.*s: %.*s", STR_ARG(file), STR_ARG(error));
     if (l->first.code == ERR_NONE)
         err_set(&l->first, ERR_INVALID, "%.*s", STR_ARG(buf_view(&b)));
-    log_error("loading groups failed", LOG_STR("component", STR("rule manager")), LOG_STR("err", buf_view(&b)));
+    if (o->report)
+        o->report(o->report_arg, file, error);
+    else
+        log_error("loading groups failed", LOG_STR("component", STR("rule manager")), LOG_STR("err", buf_view(&b)));
     buf_deinit(&b);
 }
 
@@ -47,9 +50,9 @@ static bool load_text(struct rules_loaded *l, struct str path, struct str text, 
             add_group(l, g);
     }
     if (err.code != ERR_NONE)
-        say(l, path, err_text(&err));
+        say(l, o, path, err_text(&err));
     for (size_t i = 0; i < f.errors_count; i++)
-        say(l, path, f.errors[i]);
+        say(l, o, path, f.errors[i]);
     rule_file_deinit(&f);
     return ok;
 }
@@ -60,7 +63,7 @@ static bool load_file(struct rules_loaded *l, struct str path, const struct rule
     struct err err = { 0 };
     bool read = fs_read_file(o->fs, path, FILE_BYTES_MAX, &text, &err);
     if (!read)
-        say(l, path, err_text(&err));
+        say(l, o, path, err_text(&err));
     bool ok = read && load_text(l, path, buf_view(&text), false, o);
     buf_deinit(&text);
     return ok;

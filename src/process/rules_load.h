@@ -19,6 +19,9 @@ struct rules_load_options {
     uint64_t seed;
     bool restores; /* the process has just started */
     bool of_ruler; /* rule_file_options */
+    /* If set, receives each error in a rule file, which is then not logged. The strings are valid during the call. */
+    void (*report)(void *arg, struct str file, struct str error);
+    void *report_arg;
 };
 /* All files of all patterns, each once; a file that is not there is fine. Every error is logged; *err has the first. */
 MUST_CHECK struct rules_loaded *rules_load(const struct config *c, const struct rules_load_options *options, struct err *err);

@@ -1,6 +1,7 @@
 /* Any bytes as a configuration, in each matcher mode: loaded, dumped, and dropped without a leak or an assert. A dump is
  * taken again, since secrets and filled-in defaults are legal input. */
 #include "config/config.h"
+#include "config/lint.h"
 
 #include <stdint.h>
 
@@ -23,10 +24,33 @@ static void load(struct str text, enum matcher_mode mode)
     notices_deinit(&notices);
 }
 
+static void check_finding(void *arg, const struct config_finding *finding)
+{
+    (void)arg;
+    ASSERT(finding->file.n && finding->field.n && finding->message.n);
+}
+
+/* Loads the text before and after the first "---" line as two files, and lints them. */
+static void load_as_two_files(struct str text)
+{
+    size_t at = str_find(text, STR("\n---\n"));
+    const struct config_input inputs[] = {
+        { .path = STR_INIT("a/first.yml"), .text = str_sub(text, 0, at) },
+        { .path = STR_INIT("b/second.yml"), .text = at == STR_NPOS ? STR_EMPTY : str_from(text, at + 1) },
+    };
+    struct config *c = NULL;
+    struct err err = { 0 };
+    if (config_load_files(inputs, ARRAY_LEN(inputs), &(struct config_options){ 0 }, &c, &err)) {
+        config_lint(c, NULL, check_finding, NULL);
+        config_release(c);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size > 16384)
         return 0;
     load(str_of((const char *)data, size), (enum matcher_mode)(size % 3));
+    load_as_two_files(str_of((const char *)data, size));
     return 0;
 }

@@ -13,10 +13,10 @@
 
 static const struct flag flags[] = {
     FLAGS_HEADING("Configuration"),
-    F(STR, config_file, "config.file", "alertmanager.yml", "Configuration file to load. It may contain the sections of alertmanager.yml, of prometheus.yml, or of both.", .placeholder = "FILE"),
-    F(BOOL, config_check, "config.check", NULL, "Validate the configuration, print which components would start, and exit."),
+    F(STRS, config_files, "config.file", "alertmanager.yml", "Configuration file to load. It may contain the sections of alertmanager.yml, of prometheus.yml, or of both. Repeat the flag to combine files.", .placeholder = "FILE"),
+    F(BOOL, config_check, "config.check", NULL, "Validate the configuration with its rule files and templates, print which components would start, and exit."),
     F(BOOL, config_check, "dry-run", NULL, "Alias of --config.check."),
-    F(BOOL, config_auto_reload, "config.auto-reload", "false", "Reload automatically when the configuration file, or a file that it refers to, changes."),
+    F(BOOL, config_auto_reload, "config.auto-reload", "false", "Reload automatically when a configuration file, or a file that it refers to, changes."),
     F(PROM_DURATION, config_auto_reload_interval_ms, "config.auto-reload-interval", "30s", "How often --config.auto-reload checks the files."),
     F(STRS, enable_features, "enable-feature", NULL, "Optional features to turn on, separated by commas. Repeatable.", .placeholder = "NAME,..."),
 
@@ -36,7 +36,7 @@ static const struct flag flags[] = {
     F(BOOL, web_enable_admin_api, "web.enable-admin-api", "false", "Serve /api/v1/admin, through which clients can delete series and create TSDB snapshots."),
 
     FLAGS_HEADING("Alerts and silences"),
-    F(STR, storage_path, "storage.path", "data/", "Directory for silences, alerts, the notification log and their journal.", .placeholder = "DIR"),
+    F(STR, storage_path, "storage.path", "data/", "Directory for silences, alerts, the notification log and their journal. In combined mode it also holds the TSDB, unless --storage.tsdb.path is given.", .placeholder = "DIR"),
     F(GO_DURATION, data_retention_ns, "data.retention", "120h", "How long expired silences and notification log entries are kept. It should exceed every repeat_interval."),
     F(GO_DURATION, data_maintenance_interval_ns, "data.maintenance-interval", "15m", "How often expired silences and notification log entries are removed and a snapshot is written. The journal holds the changes between snapshots."),
     F(PROM_DURATION, history_retention_ms, "history.retention", "7d", "How long the alert history keeps an event. The history never exceeds 16 MiB. 0 disables it."),
@@ -73,7 +73,7 @@ static const struct flag flags[] = {
     F(GO_DURATION, cluster_reconnect_timeout_ns, "cluster.reconnect-timeout", "6h0m0s", "Forget a failed peer after it has been unreachable for this long."),
 
     FLAGS_HEADING("Time series storage"),
-    F(STR, tsdb_path, "storage.tsdb.path", "data/", "Directory for the TSDB: its blocks, head chunks and WAL.", .placeholder = "DIR"),
+    F(STR, tsdb_path, "storage.tsdb.path", "data/", "Directory for the TSDB: its blocks, head chunks and WAL. In combined mode it holds all data, unless --storage.path is given.", .placeholder = "DIR"),
     F(PROM_DURATION, tsdb_retention_ms, "storage.tsdb.retention.time", NULL, "Delete blocks that are older than this. If neither retention flag is set, blocks are kept for 15d."),
     F(BYTES, tsdb_retention_bytes, "storage.tsdb.retention.size", NULL, "Delete the oldest blocks when the TSDB grows beyond this size, for example 50GB. Units are powers of 1024.", .placeholder = "SIZE"),
     F(BOOL, tsdb_no_lockfile, "storage.tsdb.no-lockfile", "false", "Do not lock the TSDB directory. Nothing then stops a second process from opening and corrupting it."),
@@ -96,7 +96,7 @@ static const struct flag flags[] = {
     F(I64, query_max_concurrency, "query.max-concurrency", "20", "Number of PromQL queries that may run at once, up to 1024. Further queries wait."),
     F(I64, query_max_samples, "query.max-samples", "50000000", "Fail a query when the samples that it selects and returns exceed this number. 0 disables the limit."),
     F(PROM_DURATION, query_lookback_delta_ms, "query.lookback-delta", "5m", "How far back an instant selector or /federate searches for the latest sample of a series."),
-    F(STRS, query_replica_labels, "query.replica-label", NULL, "External label that distinguishes the replicas of this server. Queries then fill the periods when this replica was down with samples from its cluster peers, which must serve --grpc-address. Repeatable.", .placeholder = "LABEL"),
+    F(STRS, query_replica_labels, "query.replica-label", NULL, "External label that distinguishes the replicas of this server. Queries then fill the periods when this replica was down with samples from its cluster peers, which must serve --grpc-address. The label is removed from alerts. Repeatable.", .placeholder = "LABEL"),
 
     FLAGS_HEADING("Rules"),
     F(PROM_DURATION, rules_for_outage_tolerance_ms, "rules.alert.for-outage-tolerance", "1h", "After a restart, alerts keep the time that they have already spent pending if the server was down for less than this."),

@@ -25,15 +25,17 @@ static const char essay[] =
     "Highly available alerting server, compatible with Alertmanager and Prometheus.\n\n"
     "The configuration file selects the components that run. The sections of alertmanager.yml start the Alertmanager "
     "component, which groups, silences and delivers alerts. The sections of prometheus.yml start the Prometheus component, "
-    "which scrapes targets, stores samples and evaluates rules. One file may contain both.\n";
+    "which scrapes targets, stores samples and evaluates rules. One file may contain both, or --config.file may be repeated.\n";
 
 /* Called by the name of a program that it stands in for, it has that one's defaults and says that one's version. */
 static const struct stand_in {
-    const char *name, *config_file, *version;
+    const char *name;
+    struct str config_file;
+    const char *version;
     bool stores; /* it has a store whatever its file says */
 } stand_ins[] = {
-    { "alertmanager", "alertmanager.yml", VERSION_OF_ALERTMANAGER, false },
-    { "prometheus", "prometheus.yml", VERSION_OF_PROMETHEUS, true },
+    { "alertmanager", STR_INIT("alertmanager.yml"), VERSION_OF_ALERTMANAGER, false },
+    { "prometheus", STR_INIT("prometheus.yml"), VERSION_OF_PROMETHEUS, true },
 };
 
 static const struct stand_in *called_as(const char *path)
@@ -139,10 +141,12 @@ int main(int argc, char **argv)
         code = 3;
     } else {
         options.tsdb_path_given = command_line_given(&cl, STR("storage.tsdb.path")) || (as && as->stores);
+        options.storage_path_on_command_line = command_line_given(&cl, STR("storage.path"));
+        options.tsdb_path_on_command_line = command_line_given(&cl, STR("storage.tsdb.path"));
         if (options.agent)
             become_agent(&options);
         if (as && !command_line_given(&cl, STR("config.file")) && !getenv("TOCSIN_CONFIG_FILE"))
-            options.config_file = str_c(as->config_file);
+            options.config_files = (struct str_list){ &as->config_file, 1 };
         begin_log(&cl, options.log_level, options.log_format);
         code = app_run(&options, TOCSIN_COMMIT);
     }

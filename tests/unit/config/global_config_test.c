@@ -82,7 +82,7 @@ static void about(void)
 {
     const struct config *c = w.config;
     config_owner_retain(w.config);
-    scenario_say("%s in %s, hash %.0f, %u references, %s", c->path.p, c->base.p, c->hash, atomic_load(&c->refs),
+    scenario_say("%s in %s, hash %.0f, %u references, %s", c->sources[0].path.p, c->sources[0].base.p, c->hash, atomic_load(&c->refs),
                  scenario_show(c->global.prometheus.external));
     config_owner_release(w.config);
     for (size_t i = 0; i < c->receivers_count; i++)
