@@ -14,6 +14,7 @@
 #include "io/fs_posix.h"
 #include "io/tls.h"
 #include "process/loop_thread.h"
+#include "process/own_address.h"
 
 #define INBOX_MAX 10000
 
@@ -26,8 +27,9 @@ struct alert_delivery {
     struct forward_io *io;
     atomic_bool full; /* told once */
 
-    struct lock lock;            /* guards the two that follow. Rank: leaf */
+    struct lock lock;            /* guards the members that follow. Rank: leaf */
     const struct config *config; /* in force */
+    const struct alertmanager_config *self; /* In `config`; see find_self(). May be NULL. */
     struct forward_places places;
     struct arena places_arena;
 
@@ -143,26 +145,54 @@ static struct wire_time to_ms(struct wire_time t)
     return (struct wire_time){ t.s, t.ns / 1000000 * 1000000 };
 }
 
+/* Removes the labels that --query.replica-label names, so that all replicas produce the same alert. A label of that name which the
+ * rule produced itself, in `own`, tells alerts apart and is kept. */
+static struct labels drop_replica_labels(struct arena *a, struct labels ls, struct labels own, const struct str_list *names)
+{
+    if (names->n == 0)
+        return ls;
+
+    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    size_t n = 0;
+    for (size_t i = 0; i < ls.n; i++)
+        if (!str_list_has(names, ls.v[i].name) || labels_has(own, ls.v[i].name))
+            v[n++] = ls.v[i];
+    return (struct labels){ v, n };
+}
+
 static void receive(void *arg, const struct alert_spec *alerts, size_t n)
 {
     struct alert_delivery *d = arg;
     struct arena a;
     lock_take(&d->lock);
     const struct config *c = config_retain(d->config);
+    const struct alertmanager_config *self = d->self;
     lock_give(&d->lock);
     if (!c)
         return;
     const struct alerting_config *alerting = &c->prometheus.alerting;
     arena_init_recycled(&a, ARENA_NO_LIMIT);
     struct alert_spec *told = arena_alloc_array(&a, n, sizeof *told);
-    size_t kept = forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count, c->global.prometheus.external, &a,
-                                  alerts, n, told);
-    for (size_t i = 0; i < kept; i++) {
-        told[i].starts_at = to_ms(told[i].starts_at);
-        told[i].ends_at = to_ms(told[i].ends_at);
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        struct alert_spec *out = &told[kept];
+        if (!forward_relabel(alerting->alert_relabel, alerting->alert_relabel_count, c->global.prometheus.external, &a, &alerts[i], 1, out))
+            continue;
+        out->labels = drop_replica_labels(&a, out->labels, alerts[i].labels, &d->process->options->query_replica_labels);
+        out->starts_at = to_ms(out->starts_at);
+        out->ends_at = to_ms(out->ends_at);
+        kept++;
     }
-    if (kept && d->process->alerts.ask)
-        to_dispatcher(d, told, kept);
+
+    struct alert_spec *local = told;
+    size_t local_count = kept;
+    if (self) {
+        local = arena_alloc_array(&a, kept, sizeof *local);
+        local_count = forward_relabel(self->alert_relabel, self->alert_relabel_count, (struct labels){ 0 }, &a, told, kept, local);
+    }
+    if (local_count && d->process->alerts.ask)
+        to_dispatcher(d, local, local_count);
+
     size_t others = 0;
     for (size_t i = 0; alerting->alertmanagers_count && i < kept; i++)
         if (!told[i].pending)
@@ -218,14 +248,51 @@ bool alert_delivery_check(const struct config *c, struct err *err)
     return true;
 }
 
+static bool names_this_server(const struct process *p, const struct alertmanager_config *entry)
+{
+    if (entry->relabel_count) /* These rules may replace or drop the addresses. */
+        return false;
+
+    for (size_t i = 0; i < entry->discovery.statics_count; i++) {
+        const struct str_list *targets = &entry->discovery.statics[i].targets;
+        for (size_t k = 0; k < targets->n; k++)
+            if (own_address_matches(targets->v[k], p->listen_addresses, p->hostname))
+                return true;
+    }
+    return false;
+}
+
+/* Returns the entry of alerting.alertmanagers that points at this server, or NULL.
+ *
+ * With such an entry the dispatcher receives each alert twice, directly and over HTTP. The two copies are one alert as long as their
+ * labels are equal, so the entry's own alert_relabel_configs must be applied to the direct copy as well. */
+static const struct alertmanager_config *find_self(const struct process *p, const struct alerting_config *alerting)
+{
+    if (!p->alerts.ask)
+        return NULL;
+
+    for (size_t i = 0; i < alerting->alertmanagers_count; i++)
+        if (names_this_server(p, &alerting->alertmanagers[i]))
+            return &alerting->alertmanagers[i];
+
+    for (size_t i = 0; i < alerting->alertmanagers_count; i++)
+        if (alerting->alertmanagers[i].alert_relabel_count)
+            log_warn("The alert_relabel_configs of this Alertmanager do not apply to locally routed alerts; if it is this server or "
+                     "one of its replicas, move them to alerting.alert_relabel_configs to avoid duplicate notifications",
+                     LOG_INT("alertmanagers_index", i), LOG_INT("line", alerting->alertmanagers[i].line));
+    return NULL;
+}
+
 static void apply(void *arg)
 {
     struct alert_delivery *d = arg;
     const struct config *c = config_retain(d->commit->config);
+    const struct alertmanager_config *self = find_self(d->process, &c->prometheus.alerting);
     forward_io_apply(d->io, &c->prometheus.alerting, (void *)(uintptr_t)c);
     lock_take(&d->lock);
     const struct config *before = d->config;
     d->config = c;
+    d->self = self;
     lock_give(&d->lock);
     config_release(before);
     reload_committed(d->commit);

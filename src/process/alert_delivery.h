@@ -1,6 +1,6 @@
 /* Where the alerts of this process's own rules go: to its dispatcher, and with that to every tocsin of the mesh, if the alert half
  * runs; and to the Alertmanagers that the file lists. Both are told the same: with the external labels, and after the rules of
- * alerting.alert_relabel_configs, where a pair of replicas drops the label that tells them apart.
+ * alerting.alert_relabel_configs. The labels that --query.replica-label names are removed after those rules.
  *
  * Thread: start and stop on main; the sink on any. */
 #ifndef TOCSIN_PROCESS_ALERT_DELIVERY_H

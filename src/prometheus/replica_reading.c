@@ -191,7 +191,7 @@ bool replica_reading_start(const struct replica_reading_options *o, struct repli
     if (flags->query_replica_labels.n == 0)
         return true;
     if (!o->process->alerts.ask) {
-        log_warn("--query.replica-label has no effect: replicas are found by the mesh of the alert half, which does not run (no `route`)");
+        log_warn("--query.replica-label has no effect on queries: replicas are found by the mesh of the alert half, which does not run (no `route`)");
         return true;
     }
     struct replica_reading *r = MEM_NEW(struct replica_reading);
