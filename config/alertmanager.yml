@@ -1,7 +1,7 @@
 # A small configuration: every alert goes to one webhook. Try it with
 #
 #   tocsin --config.file=config/alertmanager.yml
-#   tocsinctl check-config config/alertmanager.yml
+#   tocsin --config.file=config/alertmanager.yml --config.check
 #
 # Durations are written as 30s, 5m, 4h, 1d. Secrets may stand in files instead: most keys that hold one have a twin
 # that ends in _file.

@@ -1,13 +1,26 @@
 #!/usr/bin/env python3
-"""./dev run: starts a three-replica cluster on loopback whose replicas scrape each other and this machine's node exporter, fires
-alerts at every replica, kills one, and shows the one notification that arrives for each group. --hold keeps the cluster running
-until Ctrl-C."""
+"""Runs a cluster of three tocsin replicas on the loopback interface.
+
+Without --config.file, the replicas use config/tocsin.yml and the program demonstrates failover. It
+kills one replica, stops a node exporter, starts the exporter again, and checks that the webhook
+receives exactly one firing and one resolved notification. On a terminal the cluster then keeps
+running until Ctrl-C. Otherwise the program exits, with status 1 if the demonstration failed.
+
+With --config.file, the replicas use your files and run until Ctrl-C. There is no demonstration, so
+your receivers get only the alerts of your own rules and clients.
+
+Default ports are used when they are free. All data is kept in a temporary directory that is
+removed on exit.
+"""
+
 import argparse
 import ctypes
 import http.client
 import http.server
 import json
 import os
+import re
+import shlex
 import shutil
 import signal
 import socket
@@ -17,213 +30,391 @@ import tempfile
 import threading
 import time
 import urllib.parse
+from pathlib import Path
 
-CONFIG = """# Written by ./dev run.
-global:
-  scrape_interval: 1s
-  scrape_timeout: 1s
-  evaluation_interval: 1s
-scrape_configs:
-- job_name: tocsin
-  static_configs:
-  - targets: [{replicas}]
-- job_name: node
-  static_configs:
-  - targets: [{nodes}]
-rule_files: [rules.yml]
-route:
-  receiver: terminal
-  group_by: [alertname, cluster]
-  group_wait: 2s
-  group_interval: 5s
-  repeat_interval: 1h
-receivers:
-- name: terminal
-  webhook_configs:
-  - url: http://127.0.0.1:{port}/
-"""
-RULES = """groups:
-- name: demo
-  rules:
-  - alert: InstanceDown
-    expr: up == 0 and max_over_time(up[5m]) == 1
-    for: 2s
-    labels: {cluster: here}
-"""
-ALERTS = [
-    {"alertname": "DiskFull", "cluster": "eu", "instance": "db1", "severity": "critical"},
-    {"alertname": "DiskFull", "cluster": "eu", "instance": "db2", "severity": "critical"},
-    {"alertname": "LatencyHigh", "cluster": "us", "instance": "web7", "severity": "warning"},
-]
-REPLICAS = 3
+ROOT = Path(__file__).resolve().parent.parent
+CONFIG_DIR = ROOT / "config"
+HOST = "127.0.0.1"
+WEB_PORTS = (9090, 9091, 9092)
+ALERTMANAGER_PORT = 9093
+NODE_EXPORTER_PORT = 9100
+
+# Without coordination, the next replica would send a notification this much later than the first.
+PEER_TIMEOUT_SECONDS = 2
+STEP_TIMEOUT_SECONDS = 90
+
+PR_SET_PDEATHSIG = 1
+prctl = ctypes.CDLL(None).prctl
+start_time = time.monotonic()
 
 
-def say(text):
-    print(f"[{time.monotonic() - STARTED:5.1f}s] {text}", flush=True)
+class DemoError(Exception):
+    """A step of the demonstration failed."""
 
 
-def free_port():
-    while True:
-        with socket.socket() as tcp, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
-            tcp.bind(("127.0.0.1", 0))
-            try:
-                udp.bind(("127.0.0.1", tcp.getsockname()[1]))
-            except OSError:
-                continue
-            return tcp.getsockname()[1]
+def log(message):
+    # A single write keeps the lines of different threads apart.
+    print(f"[{time.monotonic() - start_time:5.1f}s] {message}\n", end="", flush=True)
 
 
-def request(port, method, path, body=None):
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
+def http_get(port, path):
+    """Returns the status and body of a response, or (None, "") if there is no response."""
+    connection = http.client.HTTPConnection(HOST, port, timeout=5)
     try:
-        connection.request(method, path, body=json.dumps(body) if body is not None else None,
-                           headers={"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        return answer.status, answer.read()
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.read().decode(errors="replace")
+    except (OSError, http.client.HTTPException):
+        return None, ""
     finally:
         connection.close()
 
 
-def wait_for(what, condition, seconds):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
+class Ports:
+    """Finds ports that are free for both TCP and UDP, and returns none of them twice."""
+
+    def __init__(self):
+        self.allocated = set()
+
+    def try_allocate(self, port):
+        """Returns `port` if it is free, or else None. Port 0 lets the kernel choose."""
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                tcp.bind((HOST, port))
+                port = tcp.getsockname()[1]
+                udp.bind((HOST, port))
+            except OSError:
+                return None
+        if port in self.allocated:
+            return None
+        self.allocated.add(port)
+        return port
+
+    def allocate(self, preferred=0):
+        for candidate in [preferred] + [0] * 100:
+            if port := self.try_allocate(candidate):
+                return port
+        raise DemoError(f"cannot bind a port on {HOST}")
+
+
+class Child:
+    """A child process that can be restarted. It is killed if this program dies."""
+
+    def __init__(self, name, command, log_path, env=None):
+        self.name = name
+        self.command = [str(word) for word in command]
+        self.log_path = log_path
+        self.env = env
+        self.process = None
+
+    def start(self):
+        with open(self.log_path, "ab") as output:
+            self.process = subprocess.Popen(
+                self.command,
+                env=self.env,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,  # Ctrl-C reaches only this program, which stops the child.
+                preexec_fn=lambda: prctl(PR_SET_PDEATHSIG, signal.SIGKILL),
+            )
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def has_exited(self):
+        """Returns whether the process ended other than by kill()."""
+        return self.process is not None and self.process.poll() is not None
+
+    def last_log_lines(self):
+        return "\n".join(self.log_path.read_text(errors="replace").splitlines()[-10:])
+
+
+class Replica(Child):
+    def __init__(self, name, web_port, command, directory):
+        # The variable keeps the replica from adopting a TSDB that it finds in ./data.
+        data = str(directory / name)
+        env = {**os.environ, "TOCSIN_STORAGE_TSDB_PATH": data}
+        self.web_port = web_port
+        self.url = f"http://{HOST}:{web_port}"
+        command = [
+            *command,
+            f"--storage.path={data}",
+            f"--web.listen-address={HOST}:{web_port}",
+            f"--web.external-url={self.url}",
+            f"--cluster.peer-name={name}",
+        ]
+        super().__init__(name, command, directory / f"{name}.log", env)
+
+    def has_joined(self):
+        """Returns whether the replica is ready and knows all other replicas."""
+        if http_get(self.web_port, "/-/ready")[0] != 200:
+            return False
+        status, body = http_get(self.web_port, "/api/v2/status")
+        if status != 200:
+            return status == 404  # A configuration without a route forms no cluster.
+        cluster = json.loads(body)["cluster"]
+        return cluster["status"] == "ready" and len(cluster["peers"]) == len(WEB_PORTS)
+
+    def has_result(self, query):
+        status, body = http_get(self.web_port, "/api/v1/query?query=" + urllib.parse.quote(query))
+        return status == 200 and bool(json.loads(body)["data"]["result"])
+
+
+class Cluster:
+    """Owns the replicas and any other child processes."""
+
+    def __init__(self, tocsin, config_files, directory, ports):
+        self.directory = directory
+        self.replicas = []
+        web_ports = [ports.allocate(port) for port in WEB_PORTS]
+        gossip_ports = [ports.allocate() for _ in WEB_PORTS]
+        for number, (web_port, gossip_port) in enumerate(zip(web_ports, gossip_ports), start=1):
+            command = [
+                tocsin,
+                *[f"--config.file={path}" for path in config_files],
+                f"--cluster.listen-address={HOST}:{gossip_port}",
+                *[f"--cluster.peer={HOST}:{port}" for port in gossip_ports if port != gossip_port],
+                f"--cluster.peer-timeout={PEER_TIMEOUT_SECONDS}s",
+                "--cluster.settle-timeout=3s",
+                "--scrape.discovery-reload-interval=1s",
+            ]
+            self.replicas.append(Replica(f"replica-{number}", web_port, command, directory))
+        self.children = list(self.replicas)
+
+    def wait_until(self, description, condition):
+        deadline = time.monotonic() + STEP_TIMEOUT_SECONDS
+        while not condition():
+            for child in self.children:
+                if child.has_exited():
+                    raise DemoError(f"{child.name} exited unexpectedly:\n{child.last_log_lines()}")
+            if time.monotonic() > deadline:
+                raise DemoError(f"timed out waiting for {description}")
+            time.sleep(0.1)
+
+    def start(self):
+        """Starts the replicas that are not running, and waits until they form a cluster."""
+        for replica in self.replicas:
+            if replica.process is None:
+                replica.start()
+        self.wait_until("the replicas to start", lambda: all(r.has_joined() for r in self.replicas))
+
+    def print_replicas(self):
+        print("\nThe cluster runs until you press Ctrl-C. Each replica serves the web UI:\n")
+        for replica in self.replicas:
+            print(f"  {replica.name}  {replica.url}  pid {replica.process.pid}")
+        print(f"\nLogs and data are in {self.directory} and are removed on exit.", flush=True)
+
+    def run_until_interrupted(self):
         try:
-            if condition():
-                return
-        except OSError:
-            pass
-        time.sleep(0.05)
-    sys.exit(f"demo: not within {seconds} s: {what}")
+            while any(replica.process for replica in self.replicas):
+                time.sleep(0.2)
+                for child in self.children:
+                    if child.has_exited():
+                        log(f"{child.name} has stopped.")
+                        child.kill()
+        except KeyboardInterrupt:
+            return
+        raise DemoError("all replicas have stopped")
+
+    def stop(self):
+        # The data is about to be removed, so a graceful shutdown would gain nothing.
+        for child in self.children:
+            child.kill()
 
 
-class Sink(http.server.BaseHTTPRequestHandler):
-    calls = []
-
-    def do_POST(self):
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+class QuietHandler(http.server.BaseHTTPRequestHandler):
+    def respond(self, body=b""):
         self.send_response(200)
-        self.send_header("Content-Length", "0")
+        self.send_header("Content-Type", "text/plain; version=0.0.4")
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        Sink.calls.append(body)
-        names = ", ".join(sorted(a["labels"]["instance"] for a in body["alerts"]))
-        say(f"  NOTIFICATION  {body['status'].upper():8}  {body['groupLabels']['alertname']} in {body['groupLabels']['cluster']}"
-            f"  ({names})  because: {body['notification_reason']}")
+        self.wfile.write(body)
 
     def log_message(self, *_):
         pass
 
 
-def start(binary, folder, index, ports, peers):
-    web, mesh = ports
-    own = os.path.join(folder, f"replica-{index}")
-    os.makedirs(own)
-    log = open(os.path.join(own, "log"), "wb")
-    return subprocess.Popen(
-        [binary, f"--config.file={folder}/tocsin.yml", f"--storage.path={own}/data", f"--storage.tsdb.path={own}/tsdb",
-         f"--web.listen-address=127.0.0.1:{web}",
-         f"--cluster.listen-address=127.0.0.1:{mesh}", "--cluster.peer-timeout=2s", "--cluster.settle-timeout=5s",
-         *[f"--cluster.peer=127.0.0.1:{p}" for p in peers]],
-        stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-        preexec_fn=lambda: ctypes.CDLL(None).prctl(1, signal.SIGKILL))
+class WebhookHandler(QuietHandler):
+    def do_POST(self):
+        self.server.record(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.respond()
 
 
-def node_exporter():
-    """(process, address) of this machine's own, if it is installed."""
-    binary = shutil.which("prometheus-node-exporter")
-    if not binary:
-        return None, []
-    port = free_port()
-    return subprocess.Popen([binary, f"--web.listen-address=127.0.0.1:{port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                            preexec_fn=lambda: ctypes.CDLL(None).prctl(1, signal.SIGKILL)), [port]
+class Webhook(http.server.ThreadingHTTPServer):
+    """Prints each notification and records its status and alert name in `received`."""
+
+    def __init__(self, port, replicas):
+        super().__init__((HOST, port), WebhookHandler)
+        self.senders = {replica.url: replica.name for replica in replicas}
+        self.received = []
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def record(self, notification):
+        status = notification["status"]
+        name = notification["commonLabels"].get("alertname", "several alerts")
+        instances = sorted({alert["labels"].get("instance", "") for alert in notification["alerts"]})
+        sender = self.senders.get(notification["externalURL"], notification["externalURL"])
+        log(f"  Notification from {sender}: {status.upper()} {name} {' '.join(instances)}")
+        self.received.append((status, name))
 
 
-def value(web, query):
-    """Of an expression with one series; None while there is none."""
-    found = json.loads(request(web, "GET", "/api/v1/query?query=" + urllib.parse.quote(query))[1])["data"]["result"]
-    return float(found[0]["value"][1]) if found else None
+class SubstituteExporterHandler(QuietHandler):
+    """Takes the place of the node exporter on a machine where it is not installed."""
+
+    def do_GET(self):
+        self.respond(f"node_load1 {os.getloadavg()[0]}\n".encode())
 
 
-def members(web):
-    return len(json.loads(request(web, "GET", "/api/v2/status")[1])["cluster"]["peers"])
+def make_exporter(port, directory):
+    # ./dev unpacks the programs that the tests need into build/peers.
+    path = os.pathsep.join([*os.get_exec_path(), str(ROOT / "build" / "peers" / "bin")])
+    program = (shutil.which("prometheus-node-exporter", path=path)
+               or shutil.which("node_exporter", path=path))
+    if program:
+        command = [program, f"--web.listen-address={HOST}:{port}"]
+    else:
+        log("The node exporter is not installed. A substitute will export the load average.")
+        command = [sys.executable, Path(__file__).resolve(), f"--substitute-exporter={port}"]
+    return Child("The node exporter", command, directory / "node-exporter.log")
 
 
-def show(binary, folder, hold):
-    sink = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Sink)
-    threading.Thread(target=sink.serve_forever, daemon=True).start()
-    ports = [(free_port(), free_port()) for _ in range(REPLICAS)]
-    node, nodes = node_exporter()
-    with open(os.path.join(folder, "tocsin.yml"), "w", encoding="utf-8") as f:
-        f.write(CONFIG.format(port=sink.server_address[1], replicas=", ".join(f"'127.0.0.1:{web}'" for web, _ in ports),
-                              nodes=", ".join(f"'127.0.0.1:{node}'" for node in nodes)))
-    with open(os.path.join(folder, "rules.yml"), "w", encoding="utf-8") as f:
-        f.write(RULES)
-    replicas = []
-    for i, own in enumerate(ports):
-        replicas.append(start(os.path.join(binary, "tocsin"), folder, i, own, [m for _, m in ports if m != own[1]]))
+def write_example_config(path, replacements):
+    """Copies config/tocsin.yml and its rule file, and replaces the addresses in the copy."""
+    text = (CONFIG_DIR / "tocsin.yml").read_text()
+    for address in replacements:
+        if address not in text:
+            raise DemoError(f"config/tocsin.yml does not mention {address}; to run a modified "
+                            "file, pass it with --config.file")
+    pattern = "|".join(re.escape(address) for address in replacements)
+    path.write_text(re.sub(pattern, lambda match: replacements[match[0]], text))
+    shutil.copy(CONFIG_DIR / "rules.yml", path.parent)
+
+
+def expect_notifications(cluster, webhook, expected):
+    """Waits for the last of the expected notifications, and then for a possible duplicate."""
+    cluster.wait_until(f"the {expected[-1][0]} notification",
+                       lambda: len(webhook.received) >= len(expected))
+    time.sleep(PEER_TIMEOUT_SECONDS + 1)
+    if webhook.received != expected:
+        raise DemoError(f"expected the notifications {expected}, but received {webhook.received}")
+
+
+def demonstrate_failover(cluster, webhook, exporter, target):
+    exporter.start()
+    cluster.start()
+    log("Three replicas are running config/tocsin.yml and have formed a cluster.")
+
+    query = f'up{{instance="{target}"}} == 1'
+    cluster.wait_until("the first scrape", lambda: all(r.has_result(query) for r in cluster.replicas))
+    log(f"Every replica scrapes the node exporter at {target}.")
+
+    # The first replica by name is the one that normally sends the notifications.
+    cluster.replicas[0].kill()
+    log(f"Killed {cluster.replicas[0].name} with SIGKILL.")
+
+    exporter.kill()
+    log("Stopped the node exporter. The NodeDown rule will fire on both remaining replicas.")
+    expect_notifications(cluster, webhook, [("firing", "NodeDown")])
+
+    exporter.start()
+    log("Started the node exporter again.")
+    expect_notifications(cluster, webhook, [("firing", "NodeDown"), ("resolved", "NodeDown")])
+    log("Success: the webhook received exactly one firing and one resolved notification.")
+
+
+def run_example(cluster, ports, config_path):
+    exporter_port = ports.allocate(NODE_EXPORTER_PORT)
+    exporter = make_exporter(exporter_port, cluster.directory)
+    cluster.children.append(exporter)
+    webhook = Webhook(ports.allocate(), cluster.replicas)
+
+    # The demonstration cannot stop a node exporter that already runs on the default port. The
+    # replicas scrape that one in addition to the demonstration's own.
+    target = f"{HOST}:{exporter_port}"
+    node_targets = [target]
+    if exporter_port != NODE_EXPORTER_PORT and "\nnode_" in http_get(NODE_EXPORTER_PORT, "/metrics")[1]:
+        node_targets.append(f"{HOST}:{NODE_EXPORTER_PORT}")
+
+    write_example_config(config_path, {
+        "localhost:9090": ", ".join(f"{HOST}:{replica.web_port}" for replica in cluster.replicas),
+        "localhost:9100": ", ".join(node_targets),
+        "127.0.0.1:5001": f"{HOST}:{webhook.server_port}",
+    })
+    demonstrate_failover(cluster, webhook, exporter, target)
+    if not sys.stdout.isatty():
+        return
+
+    cluster.start()
+    log(f"Restarted {cluster.replicas[0].name}.")
+    cluster.print_replicas()
+    print(f"""Notifications are printed below. To repeat the experiment, run this in another terminal:
+
+  kill -9 {cluster.replicas[0].process.pid}  # kill {cluster.replicas[0].name}
+  kill {exporter.process.pid}  # stop the node exporter; NodeDown fires
+  {shlex.join(exporter.command)}  # NodeDown resolves
+""", flush=True)
+    cluster.run_until_interrupted()
+
+
+def run_user_config(cluster, ports):
+    # An existing prometheus.yml usually sends its alerts to this port.
+    if ports.try_allocate(ALERTMANAGER_PORT):
+        cluster.replicas[0].command.append(f"--web.listen-address={HOST}:{ALERTMANAGER_PORT}")
+
+    # The server accepts some mistakes that the check reports, so a failed check is not fatal.
+    first = cluster.replicas[0]
+    check = subprocess.run([*first.command, "--config.check"], env=first.env,
+                           stdout=subprocess.DEVNULL, check=False)
+    if check.returncode != 0:
+        log("The configuration check failed. Trying to start the replicas anyway.")
+
+    cluster.start()
+    log("Three replicas are running your configuration. Its alerts go to your receivers.")
+    cluster.print_replicas()
+    cluster.run_until_interrupted()
+
+
+def run(arguments, directory):
+    ports = Ports()
+    example_config = directory / "tocsin.yml"
+    cluster = Cluster(Path(arguments.bin).resolve() / "tocsin",
+                      arguments.config_files or [example_config], directory, ports)
     try:
-        for web, _ in ports:
-            wait_for("every replica ready", lambda w=web: request(w, "GET", "/-/ready")[0] == 200, 20)
-        wait_for("every replica sees the others", lambda: all(members(w) == REPLICAS for w, _ in ports), 30)
-        say(f"{REPLICAS} replicas run and see each other: " + ", ".join(f"http://127.0.0.1:{w}" for w, _ in ports))
-        targets = REPLICAS + len(nodes)
-        for web, _ in ports:
-            wait_for("every replica scrapes all targets", lambda w=web: value(w, "sum(up)") == targets, 20)
-        load = f" and this machine, whose load is {value(ports[0][0], 'node_load1')}" if nodes else ""
-        say(f"each scrapes {value(ports[0][0], 'sum(scrape_samples_scraped)'):.0f} series of {targets} targets: the replicas{load}")
-        now = time.time()
-        stamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(now))
-        body = [{"labels": labels, "annotations": {"summary": "from ./dev run"}, "startsAt": stamp} for labels in ALERTS]
-        for web, _ in ports:
-            request(web, "POST", "/api/v2/alerts", body)
-        say(f"{len(ALERTS)} alerts in 2 groups fired at each of the {REPLICAS} replicas; each group is due in 2 s ...")
-        wait_for("a notification for each group", lambda: len(Sink.calls) >= 2, 40)
-        # In the very instant of the receiver's answer only the sender knows of it; a moment later every replica does.
-        time.sleep(0.5)
-        victim = 0
-        replicas[victim].kill()
-        replicas[victim].wait()
-        say(f"kill -9 of replica {victim}; now DiskFull is resolved at the two that live ...")
-        ended = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time()))
-        for item in body[:2]:
-            item["endsAt"] = ended
-        for i, (web, _) in enumerate(ports):
-            if i != victim:
-                request(web, "POST", "/api/v2/alerts", body[:2])
-        wait_for("the resolved notification, and the one of the replica that is gone", lambda: len(Sink.calls) >= 4, 40)
-        time.sleep(3)  # a double would come within a peer timeout: give it the chance to be seen
-        statuses = sorted((c["groupLabels"]["alertname"], c["status"]) for c in Sink.calls)
-        expected = [("DiskFull", "firing"), ("DiskFull", "resolved"), ("InstanceDown", "firing"), ("LatencyHigh", "firing")]
-        if statuses != expected:
-            sys.exit(f"demo: expected {expected}, got {statuses}")
-        say("four events, four notifications: none lost, none doubled.")
-        if hold:
-            say("the cluster goes on; Ctrl-C ends it.")
-            signal.pause()
+        if arguments.config_files:
+            run_user_config(cluster, ports)
+        else:
+            run_example(cluster, ports, example_config)
     finally:
-        for process in [*replicas, *([node] if node else [])]:
-            if process.poll() is None:
-                process.terminate()
-        for replica in replicas:
-            try:
-                replica.wait(15)
-            except subprocess.TimeoutExpired:
-                replica.kill()
+        cluster.stop()
 
 
 def main():
-    global STARTED
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", required=True)
-    parser.add_argument("--hold", action="store_true")
-    opt = parser.parse_args()
-    STARTED = time.monotonic()
-    folder = tempfile.mkdtemp(prefix="tocsin-demo-")
+    parser = argparse.ArgumentParser(prog="./dev run", description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--bin", default="build/release", metavar="DIR",
+                        help="the directory that contains the tocsin program")
+    parser.add_argument("--config.file", dest="config_files", action="append", metavar="FILE",
+                        help="run this configuration file; may be repeated")
+    parser.add_argument("--substitute-exporter", type=int, help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
     try:
-        show(opt.bin, folder, opt.hold)
+        if arguments.substitute_exporter:
+            address = (HOST, arguments.substitute_exporter)
+            http.server.ThreadingHTTPServer(address, SubstituteExporterHandler).serve_forever()
+        with tempfile.TemporaryDirectory(prefix="tocsin-run-") as directory:
+            run(arguments, Path(directory))
     except KeyboardInterrupt:
-        pass
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        sys.exit(130)
+    except (DemoError, OSError) as error:
+        sys.exit(f"error: {error}")
 
 
 if __name__ == "__main__":
