@@ -252,7 +252,7 @@ def test_every_flag_that_a_page_names_exists():
 
 def test_the_demo_says_each_thing_once():
     code, out, err = run(["python3", os.path.join(ROOT, "tools", "demo.py"), "--bin", BIN], timeout=120)
-    assert code == 0 and "none lost, none doubled" in out, out + err
+    assert code == 0 and "Success: the webhook received exactly one firing and one resolved notification." in out, out + err
 
 
 def test_both_programs_have_a_page_of_the_manual():

@@ -672,7 +672,7 @@ def test_wrong_flags_exit_1_in_kingpins_words():
             (["--log.level=loud"], None),
             (["--web.timeout=5x"], 'tocsin: error: time: unknown unit "x" in duration "5x", try --help\n'),
             (["--web.get-concurrency=many"], None),
-            (["--config.file=a", "--config.file=b"], "tocsin: error: flag 'config.file' cannot be repeated, try --help\n")):
+            (["--storage.path=a", "--storage.path=b"], "tocsin: error: flag 'storage.path' cannot be repeated, try --help\n")):
         code, out, err = run([TOCSIN, *flags])
         assert code == 1 and out == "" and (err == text if text else err.startswith("tocsin: error: ")), (flags, code, out, err)
     base = [TOCSIN, f"--storage.path={scratch()}", "--web.listen-address=127.0.0.1:0", "--cluster.listen-address="]
