@@ -257,7 +257,8 @@ class Webhook(http.server.ThreadingHTTPServer):
     def record(self, notification):
         status = notification["status"]
         name = notification["commonLabels"].get("alertname", "several alerts")
-        instances = sorted({alert["labels"].get("instance", "") for alert in notification["alerts"]})
+        alerts = notification["alerts"]
+        instances = sorted({alert["labels"].get("instance", "") for alert in alerts})
         sender = self.senders.get(notification["externalURL"], notification["externalURL"])
         log(f"  Notification from {sender}: {status.upper()} {name} {' '.join(instances)}")
         self.received.append((status, name))
@@ -310,7 +311,8 @@ def demonstrate_failover(cluster, webhook, exporter, target):
     log("Three replicas are running config/tocsin.yml and have formed a cluster.")
 
     query = f'up{{instance="{target}"}} == 1'
-    cluster.wait_until("the first scrape", lambda: all(r.has_result(query) for r in cluster.replicas))
+    cluster.wait_until("the first scrape",
+                       lambda: all(r.has_result(query) for r in cluster.replicas))
     log(f"Every replica scrapes the node exporter at {target}.")
 
     # The first replica by name is the one that normally sends the notifications.
@@ -337,7 +339,7 @@ def run_example(cluster, ports, config_path):
     # replicas scrape that one in addition to the demonstration's own.
     target = f"{HOST}:{exporter_port}"
     node_targets = [target]
-    if exporter_port != NODE_EXPORTER_PORT and "\nnode_" in http_get(NODE_EXPORTER_PORT, "/metrics")[1]:
+    if "\nnode_" in http_get(NODE_EXPORTER_PORT, "/metrics")[1]:
         node_targets.append(f"{HOST}:{NODE_EXPORTER_PORT}")
 
     write_example_config(config_path, {
@@ -352,7 +354,7 @@ def run_example(cluster, ports, config_path):
     cluster.start()
     log(f"Restarted {cluster.replicas[0].name}.")
     cluster.print_replicas()
-    print(f"""Notifications are printed below. To repeat the experiment, run this in another terminal:
+    print(f"""Notifications appear below. To repeat the experiment, run this in another terminal:
 
   kill -9 {cluster.replicas[0].process.pid}  # kill {cluster.replicas[0].name}
   kill {exporter.process.pid}  # stop the node exporter; NodeDown fires
