@@ -1,862 +1,852 @@
-/* fmt: Printf, Print and Println over template values, with Go's verbs, flags and diagnostics.
+/* Formats template values for printf, print, println and actions. The format language and the
+ * "%!" diagnostics are those that the documentation of Go's fmt package specifies, because users'
+ * templates depend on them.
  *
- * One formatter runs over one output buffer. Widths and precisions are bounded as Go bounds them (WIDTH_MAX); the output
- * is bounded by the buffer's limit. Recursion follows the nesting of values, which lists and dicts built by a template
- * can make deep: PRINT_DEPTH_MAX ends it.
+ * The work has three stages. parse_directive() reads the syntax of one "%..." directive without
+ * looking at the arguments. bind_directive() fetches the arguments that the directive refers to
+ * and produces a struct style. write_value() then walks the value and applies the style to every
+ * scalar in it.
  *
- * Invariant: methods (Stringers) are not called while a bad verb is being reported, as in Go. */
-#include "base/bytes.h"
-#include "template/func_int.h"
-#include "template/value.h"
-
+ * A scalar is appended to the output without padding, and pad_field() widens it in place. The
+ * common cases therefore need no temporary memory. The size limit of the output buffer bounds the
+ * work: the walk stops when the buffer has overflowed. A value that is nested too deeply marks the
+ * buffer as overflowed, too. There are no other failures.
+ *
+ * The functions keep no state and may be called on any thread. */
 #include "base/num.h"
 #include "base/utf8.h"
+#include "template/func_int.h"
 
+#include <float.h>
+#include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 
-#define WIDTH_MAX       1000000
-#define DIGITS_MAX      800 /* no double has more; libc would make a million zeros only to drop them */
-#define PRINT_DEPTH_MAX 64
+#define NESTING_MAX        63       /* of lists, maps and structs */
+#define LITERAL_NUMBER_MAX 10000009 /* the largest width or precision that Go accepts as digits */
+#define STAR_NUMBER_MAX    1000000  /* the largest that it accepts from an argument */
+#define UNICODE_MAX        0x10FFFF
+#define UNSET              (-1)
 
-struct fmt {
-    struct buf *out;
-    bool plus, minus, sharp, space, zero, plus_v, sharp_v;
-    bool has_width, has_prec;
-    int64_t width, prec;
-    bool erroring;
-    bool plain; /* a pointer at the top is followed */
-    int depth;
+enum style_flag {
+    /* These five are in the order of FLAG_CHARACTERS. */
+    STYLE_LEFT = 1 << 0,
+    STYLE_ZERO = 1 << 1,
+    STYLE_PLUS = 1 << 2,
+    STYLE_SPACE = 1 << 3,
+    STYLE_ALTERNATE = 1 << 4,
+
+    STYLE_FIELD_NAMES = 1 << 5, /* %+v */
+    STYLE_SOURCE = 1 << 6,      /* %#v */
+    STYLE_RAW = 1 << 7,         /* String methods are not called */
+};
+#define FLAG_CHARACTERS "-0+ #"
+
+struct style {
+    rune verb;
+    unsigned flags;
+    int width;     /* in runes; 0 if there is none */
+    int precision; /* or UNSET */
 };
 
-static void print_value(struct fmt *f, const struct tval *v, rune verb, bool top);
+static const struct style default_style = { .verb = 'v', .precision = UNSET };
 
-/* ---- padding ---- */
-
-static void fill(struct fmt *f, int64_t n)
+static bool verb_in(const struct style *s, const char *verbs)
 {
-    if (n > 0)
-        buf_fill(f->out, f->zero && !f->minus ? '0' : ' ', (size_t)n);
+    while (*verbs && (rune)*verbs != s->verb)
+        verbs++;
+    return *verbs != '\0';
 }
 
-static void pad(struct fmt *f, struct str s)
+/* ---- fields ---- */
+
+/* Widens the text from offset `start` to the end of out to the width of the style. Zeros are
+ * inserted behind the first sign_bytes bytes of the text. */
+static void pad_field(struct buf *out, size_t start, size_t sign_bytes, const struct style *s)
 {
-    if (!f->has_width || f->width == 0) {
-        buf_str(f->out, s);
+    if (s->width == 0 || out->overflow)
         return;
-    }
-    int64_t n = f->width - (int64_t)utf8_count(s);
-    if (!f->minus)
-        fill(f, n);
-    buf_str(f->out, s);
-    if (f->minus)
-        fill(f, n);
-}
-
-static void pad_spaces(struct fmt *f, struct str s)
-{
-    bool zero = f->zero;
-    f->zero = false;
-    pad(f, s);
-    f->zero = zero;
-}
-
-static struct str cut(const struct fmt *f, struct str s)
-{
-    return f->has_prec ? utf8_prefix(s, (size_t)f->prec) : s;
-}
-
-/* ---- basic kinds ---- */
-
-static bool is_one_of(rune verb, const char *verbs)
-{
-    return verb > 0 && verb < 0x80 && strchr(verbs, (int)verb);
-}
-
-static void format_hex_bytes(struct fmt *f, struct str s, const char *digits)
-{
-    size_t n = f->has_prec && (size_t)f->prec < s.n ? (size_t)f->prec : s.n;
-    if (n == 0) {
-        if (f->has_width)
-            fill(f, f->width);
+    size_t end = out->n, runes = utf8_count(str_from(buf_view(out), start));
+    if (runes >= (size_t)s->width)
         return;
-    }
-    size_t width = 2 * n;
-    if (f->space)
-        width = (f->sharp ? 4 * n : 2 * n) + n - 1;
-    else if (f->sharp)
-        width += 2;
-    int64_t space = f->has_width ? f->width - (int64_t)width : 0;
-    if (!f->minus)
-        fill(f, space);
-    for (size_t i = 0; i < n; i++) {
-        if (f->space && i > 0)
-            buf_byte(f->out, ' ');
-        if (f->sharp && (i == 0 || f->space))
-            buf_printf(f->out, "0%c", digits[16]);
-        unsigned char c = (unsigned char)s.p[i];
-        buf_byte(f->out, digits[c >> 4]);
-        buf_byte(f->out, digits[c & 15]);
-    }
-    if (f->minus)
-        fill(f, space);
-}
 
-static const char lower_digits[] = "0123456789abcdefx", upper_digits[] = "0123456789ABCDEFX";
-
-static bool can_backquote(struct str s)
-{
-    while (s.n > 0) {
-        size_t size;
-        rune r = utf8_decode(s, &size);
-        if (r == 0xFEFF || (r == RUNE_ERROR && size == 1) || (size == 1 && ((r < ' ' && r != '\t') || r == '`' || r == 0x7F)))
-            return false;
-        s = str_from(s, size);
-    }
-    return true;
-}
-
-/* With the + flag, everything above ASCII in a quoted text is escaped. */
-static void escape_non_ascii(struct buf *b)
-{
-    struct buf quoted = *b;
-    *b = (struct buf){ .limit_bytes = quoted.limit_bytes, .overflow = quoted.overflow };
-    for (size_t at = 0, size; at < quoted.n; at += size) {
-        rune r = utf8_decode(str_from(buf_view(&quoted), at), &size);
-        if (r < 0x80)
-            buf_byte(b, (char)r);
-        else
-            buf_printf(b, r < 0x10000 ? "\\u%04x" : "\\U%08x", r);
-    }
-    buf_deinit(&quoted);
-}
-
-static void format_quoted(struct fmt *f, struct str s)
-{
-    struct buf b = { .limit_bytes = f->out->limit_bytes };
-    s = cut(f, s);
-    if (f->sharp && can_backquote(s)) {
-        buf_byte(&b, '`');
-        buf_str(&b, s);
-        buf_byte(&b, '`');
-    } else {
-        go_quote(&b, s);
-        if (f->plus)
-            escape_non_ascii(&b);
-    }
-    if (b.overflow)
-        f->out->overflow = true;
-    pad(f, buf_view(&b));
-    buf_deinit(&b);
-}
-
-/* "int=3", as diagnostics show a value. */
-static void print_typed(struct fmt *f, const struct tval *v)
-{
-    if (tval_is_nil(v)) {
-        buf_c(f->out, "<nil>");
+    size_t missing = (size_t)s->width - runes;
+    buf_fill(out, ' ', missing);
+    if ((s->flags & STYLE_LEFT) || out->overflow)
         return;
-    }
-    buf_str(f->out, tval_type_name(v));
-    buf_byte(f->out, '=');
-    print_value(f, v, 'v', true);
+
+    bool zeros = s->flags & STYLE_ZERO;
+    size_t gap = start + (zeros ? sign_bytes : 0);
+    memmove(out->p + gap + missing, out->p + gap, end - gap);
+    memset(out->p + gap, zeros ? '0' : ' ', missing);
 }
 
-static void bad_verb(struct fmt *f, const struct tval *v, rune verb)
+static void pad_with_spaces(struct buf *out, size_t start, const struct style *s)
 {
-    f->erroring = true;
-    buf_c(f->out, "%!");
-    utf8_append(f->out, verb);
-    buf_byte(f->out, '(');
-    print_typed(f, v);
-    buf_byte(f->out, ')');
-    f->erroring = false;
+    const struct style spaces = { .flags = s->flags & STYLE_LEFT, .width = s->width };
+    pad_field(out, start, 0, &spaces);
 }
 
-static void format_string(struct fmt *f, const struct tval *v, struct str s, rune verb)
+static void write_padded(struct buf *out, struct str text, const struct style *s)
 {
-    if (verb == 'q' || (verb == 'v' && f->sharp_v))
-        format_quoted(f, s);
-    else if (verb == 'v' || verb == 's')
-        pad(f, cut(f, s));
-    else if (verb == 'x' || verb == 'X')
-        format_hex_bytes(f, s, verb == 'x' ? lower_digits : upper_digits);
-    else
-        bad_verb(f, v, verb);
+    size_t start = out->n;
+    buf_str(out, text);
+    pad_field(out, start, 0, s);
 }
 
-/* Digits right to left, then what stands before them. */
-static void format_integer(struct fmt *f, uint64_t u, unsigned base, bool is_signed, rune verb)
+static void uppercase_from(struct buf *out, size_t start)
 {
-    const char *digits = verb == 'X' ? upper_digits : lower_digits;
-    bool negative = is_signed && (int64_t)u < 0;
+    for (size_t i = start; i < out->n; i++)
+        out->p[i] = ascii_upper(out->p[i]);
+}
+
+static struct str sign_text(bool negative, unsigned flags)
+{
     if (negative)
-        u = 0 - u;
-    int64_t prec = 0;
-    if (f->has_prec) {
-        prec = f->prec;
-        if (prec == 0 && u == 0) {
-            pad_spaces(f, STR_EMPTY);
-            return;
-        }
-    } else if (f->zero && !f->minus && f->has_width) {
-        prec = f->width - (negative || f->plus || f->space);
-    }
-    char raw[64];
-    size_t at = sizeof raw;
-    do
-        raw[--at] = digits[u % base];
-    while ((u /= base) > 0);
-    int64_t zeros = prec - (int64_t)(sizeof raw - at);
-    const char *sign = negative ? "-" : f->plus ? "+" : f->space ? " " : NULL;
-    if (!f->has_width && !f->sharp && zeros <= 0 && verb != 'O') { /* nearly always: nothing to build */
-        buf_c(f->out, sign);
-        buf_append(f->out, raw + at, sizeof raw - at);
+        return STR("-");
+    if (flags & STYLE_PLUS)
+        return STR("+");
+    return flags & STYLE_SPACE ? STR(" ") : STR_EMPTY;
+}
+
+/* ---- strings and characters ---- */
+
+/* Appends text as a literal that `quote` produces. With the plus flag, the literal is ASCII. */
+static void write_literal(struct buf *out, void (*quote)(struct buf *, struct str), struct str text,
+                          const struct style *s)
+{
+    if (!(s->flags & STYLE_PLUS)) {
+        quote(out, text);
         return;
     }
 
-    struct buf b = { 0 };
-    buf_c(&b, sign);
-    if (verb == 'O')
-        buf_c(&b, "0o");
-    if (f->sharp && base == 2)
-        buf_c(&b, "0b");
-    if (f->sharp && base == 8 && zeros <= 0 && raw[at] != '0')
-        buf_byte(&b, '0');
-    if (f->sharp && base == 16)
-        buf_c(&b, verb == 'X' ? "0X" : "0x");
-    if (zeros > 0)
-        buf_fill(&b, '0', (size_t)zeros);
-    buf_append(&b, raw + at, sizeof raw - at);
-    pad_spaces(f, buf_view(&b));
-    buf_deinit(&b);
-}
-
-static void format_unicode(struct fmt *f, uint64_t u)
-{
-    struct buf b = { 0 };
-    buf_printf(&b, "U+%.*llX", f->has_prec && f->prec > 4 ? (int)f->prec : 4, (unsigned long long)u);
-    if (f->sharp && u <= 0x10FFFF && rune_is_printable((rune)u)) {
-        buf_c(&b, " '");
-        utf8_append(&b, (rune)u);
-        buf_byte(&b, '\'');
-    }
-    pad_spaces(f, buf_view(&b));
-    buf_deinit(&b);
-}
-
-static void format_rune(struct fmt *f, uint64_t u, bool quoted)
-{
-    struct buf b = { 0 }, q = { 0 };
-    utf8_append(&b, u > 0x10FFFF ? RUNE_ERROR : (rune)u);
-    if (quoted)
-        go_quote_rune(&q, buf_view(&b));
-    if (quoted && f->plus)
-        escape_non_ascii(&q);
-    pad(f, buf_view(quoted ? &q : &b));
-    buf_deinit(&b);
-    buf_deinit(&q);
-}
-
-static void format_int(struct fmt *f, const struct tval *v, rune verb)
-{
-    bool is_signed = v->kind == TVAL_INT;
-    uint64_t u = is_signed ? (uint64_t)v->v.i : v->v.u;
-    if (verb == 'v' && f->sharp_v && !is_signed) {
-        struct fmt sharp = *f;
-        sharp.sharp = true;
-        format_integer(&sharp, u, 16, false, verb);
-    } else if (verb == 'v' || verb == 'd') {
-        format_integer(f, u, 10, is_signed, verb);
-    } else if (is_one_of(verb, "boOxX")) {
-        format_integer(f, u, verb == 'b' ? 2 : verb == 'o' || verb == 'O' ? 8 : 16, is_signed, verb);
-    } else if (verb == 'c' || verb == 'q') {
-        format_rune(f, u, verb == 'q');
-    } else if (verb == 'U') {
-        format_unicode(f, u);
-    } else {
-        bad_verb(f, v, verb);
-    }
-}
-
-/* ---- floats ---- */
-
-/* Go's %x of a float: C's %a with an exponent of at least two digits. */
-static void write_hex_float(struct buf *out, double v, int64_t prec)
-{
-    char text[1200];
-    if (prec > 1000)
-        prec = 1000;
-    int n = prec < 0 ? snprintf(text, sizeof text, "%a", v) : snprintf(text, sizeof text, "%.*a", (int)prec, v);
-    struct str s = str_of(text, (size_t)n);
-    size_t p = str_find_byte(s, 'p');
-    int64_t exp = 0;
-    if (p == STR_NPOS || !num_parse_i64(str_from(s, p + (s.p[p + 1] == '+' ? 2 : 1)), 10, &exp)) {
-        buf_str(out, s);
-        return;
-    }
-    if (text[2] == '2') { /* C rounds 1.9 up to 2, Go goes on to the next power */
-        text[2] = '1';
-        exp++;
-    }
-    buf_str(out, str_sub(s, 0, p + 1));
-    buf_printf(out, "%c%02lld", exp < 0 ? '-' : '+', (long long)(exp < 0 ? -exp : exp));
-}
-
-/* Go's %b of a float: mantissa and binary exponent, both decimal. */
-static void write_binary_float(struct buf *out, double v)
-{
-    uint64_t bits = f64_bits(v);
-    int64_t exp = (int64_t)((bits >> 52) & 0x7FF);
-    uint64_t mantissa = bits & ((UINT64_C(1) << 52) - 1);
-    if (exp == 0)
-        exp = 1;
-    else
-        mantissa |= UINT64_C(1) << 52;
-    exp -= 1023 + 52;
-    buf_u64(out, mantissa);
-    buf_printf(out, "p%+lld", (long long)exp);
-}
-
-/* The # flag: a decimal point always, and the zeros that %g drops. */
-static void keep_zeros(struct buf *num, rune verb, int64_t prec)
-{
-    int64_t digits = 0;
-    if (verb == 'g' || verb == 'G' || verb == 'v' || verb == 'x')
-        digits = prec < 0 ? 6 : prec;
-    struct buf tail = { 0 };
-    bool point = false, nonzero = false;
-    for (size_t i = 1; i < num->n; i++) {
-        char c = num->p[i];
-        bool hex = verb == 'x' || verb == 'X';
-        if (c == '.') {
-            point = true;
-        } else if (c == 'p' || c == 'P' || (!hex && (c == 'e' || c == 'E'))) {
-            buf_append(&tail, num->p + i, num->n - i);
-            buf_truncate(num, i);
-            break;
-        } else {
-            nonzero |= c != '0';
-            digits -= nonzero;
-        }
-    }
-    if (!point) {
-        if (num->n == 2 && num->p[1] == '0')
-            digits--;
-        buf_byte(num, '.');
-    }
-    if (digits > 0)
-        buf_fill(num, '0', (size_t)digits);
-    buf_str(num, buf_view(&tail));
-    buf_deinit(&tail);
-}
-
-/* num holds a sign and digits. */
-static void pad_number(struct fmt *f, struct buf *num)
-{
-    struct str s = buf_view(num);
-    if (!f->plus && s.p[0] == '+') {
-        pad(f, str_from(s, 1));
-        return;
-    }
-    if (f->zero && !f->minus && f->has_width && f->width > (int64_t)s.n) {
-        buf_byte(f->out, s.p[0]);
-        fill(f, f->width - (int64_t)s.n);
-        buf_str(f->out, str_from(s, 1));
-        return;
-    }
-    pad(f, s);
-}
-
-static void format_double(struct fmt *f, double v, rune verb)
-{
-    int64_t prec = f->has_prec ? f->prec : is_one_of(verb, "fFeE") ? 6 : -1;
-    verb = verb == 'v' ? 'g' : verb;
-    const int64_t most = is_one_of(verb, "gG") ? DIGITS_MAX : WIDTH_MAX;
-    struct buf num = { 0 };
-    bool negative = signbit(v) && !isnan(v);
-    double abs = negative ? -v : v;
-    buf_byte(&num, negative ? '-' : '+');
-    if (isinf(v))
-        buf_c(&num, "Inf");
-    else if (isnan(v))
-        buf_c(&num, "NaN");
-    else if (verb == 'x' || verb == 'X')
-        write_hex_float(&num, abs, prec);
-    else if (verb == 'b')
-        write_binary_float(&num, abs);
-    else
-        num_write_f64(&num, abs, (char)(verb == 'F' ? 'f' : verb), (int)(prec < most ? prec : most));
-    for (size_t i = 0; verb == 'X' && i < num.n; i++)
-        num.p[i] = ascii_upper(num.p[i]);
-    if (f->space && num.p[0] == '+' && !f->plus)
-        num.p[0] = ' ';
-    if (num.p[1] == 'I' || num.p[1] == 'N') {
-        bool unsigned_nan = isnan(v) && !f->space && !f->plus;
-        pad_spaces(f, str_from(buf_view(&num), unsigned_nan));
-    } else {
-        if (f->sharp && verb != 'b')
-            keep_zeros(&num, verb, prec);
-        pad_number(f, &num);
-    }
-    buf_deinit(&num);
-}
-
-static void format_complex(struct fmt *f, const struct tval *v, rune verb)
-{
-    bool plus = f->plus;
-    buf_byte(f->out, '(');
-    format_double(f, v->v.c.re, verb);
-    f->plus = true;
-    format_double(f, v->v.c.im, verb);
-    buf_c(f->out, "i)");
-    f->plus = plus;
-}
-
-/* ---- composite kinds ---- */
-
-static void separate(struct fmt *f)
-{
-    buf_c(f->out, f->sharp_v ? ", " : " ");
-}
-
-static void print_struct(struct fmt *f, const struct tval *v, rune verb)
-{
-    const struct tval_class *c = v->class;
-    if (f->sharp_v)
-        buf_str(f->out, str_from(c->name, c->pointer ? 1 : 0));
-    buf_byte(f->out, '{');
-    for (size_t i = 0; i < c->fields_count; i++) {
-        if (i > 0)
-            separate(f);
-        if (f->plus_v || f->sharp_v) {
-            buf_str(f->out, c->fields[i].name);
-            buf_byte(f->out, ':');
-        }
-        struct tval field = { 0 };
-        c->fields[i].get(v->v.ref.p, &field);
-        print_value(f, &field, verb, false);
-    }
-    buf_byte(f->out, '}');
-}
-
-static void print_elements(struct fmt *f, const struct tval *v, rune verb)
-{
-    bool map = v->kind == TVAL_MAP;
-    if (f->sharp_v) {
-        buf_str(f->out, v->class->name);
-        if (!v->v.ref.p) {
-            buf_c(f->out, "(nil)");
-            return;
-        }
-        buf_byte(f->out, '{');
-    } else {
-        buf_c(f->out, map ? "map[" : "[");
-    }
-    for (size_t i = 0; i < v->v.ref.n && !f->out->overflow; i++) {
-        struct str key = STR_EMPTY;
-        struct tval item = { 0 };
-        v->class->at(v, i, &key, &item);
-        if (i > 0)
-            separate(f);
-        if (map) {
-            struct tval k = tval_str(key);
-            print_value(f, &k, verb, false);
-            buf_byte(f->out, ':');
-        }
-        print_value(f, &item, verb, false);
-    }
-    buf_byte(f->out, f->sharp_v ? '}' : ']');
-}
-
-static void format_text_of(struct fmt *f, const struct tval *v, rune verb)
-{
-    struct buf b = { 0 };
-    v->class->string(v, &b);
-    format_string(f, v, buf_view(&b), verb);
-    buf_deinit(&b);
-}
-
-/* Inside a list or a map nil is an empty interface, which no verb objects to. */
-static void print_nil(struct fmt *f, const struct tval *v, rune verb, bool top)
-{
-    if (!top)
-        buf_c(f->out, f->sharp_v ? "interface {}(nil)" : "<nil>");
-    else if (verb == 'v')
-        pad(f, STR("<nil>"));
-    else
-        bad_verb(f, v, verb);
-}
-
-/* A *time.Location that is nil for UTC. */
-static void print_place(struct fmt *f, const void *place, rune verb)
-{
-    struct tval address = { .kind = TVAL_UINT, .v.u = (uintptr_t)place };
-    if (is_one_of(verb, "bodxX")) {
-        format_int(f, &address, verb);
-        return;
-    }
-    buf_c(f->out, "%!");
-    utf8_append(f->out, verb);
-    buf_c(f->out, "(*time.Location=");
-    if (place)
-        buf_printf(f->out, "0x%llx", (unsigned long long)address.v.u);
-    else
-        pad(f, STR("<nil>"));
-    buf_byte(f->out, ')');
-}
-
-/* A verb that takes no text shows the fields of Go's struct: nanoseconds, seconds since the year 1, and a pointer to the
- * place, which is nil for UTC. */
-static void print_time(struct fmt *f, const struct tval *v, rune verb)
-{
-    if (f->sharp_v) {
-        tval_time_go_syntax(v, f->out);
-        return;
-    }
-    const struct tval_time *t = &v->v.time;
-    static const struct tval_class uint64_class = { .name = STR_INIT("uint64"), .kind = TVAL_UINT };
-    const struct wire_time zero = WIRE_TIME_ZERO;
-    struct tval wall = { .kind = TVAL_UINT, .class = &uint64_class, .v.u = (uint64_t)t->t.ns };
-    struct tval ext = tval_int64(t->t.s - zero.s);
-    buf_byte(f->out, '{');
-    print_value(f, &wall, verb, false);
-    buf_byte(f->out, ' ');
-    print_value(f, &ext, verb, false);
-    buf_byte(f->out, ' ');
-    print_place(f, t->in, verb);
-    buf_byte(f->out, '}');
-}
-
-static void print_value(struct fmt *f, const struct tval *v, rune verb, bool top)
-{
-    if (f->depth >= PRINT_DEPTH_MAX || f->out->overflow) {
-        f->out->overflow = true;
-        return;
-    }
-    if (v->class && v->class->string && !f->erroring && !f->sharp_v && is_one_of(verb, "vsxXq")) {
-        format_text_of(f, v, verb);
-        return;
-    }
-    f->depth++;
-    switch (v->kind) {
-    case TVAL_NONE:
-    case TVAL_NIL:
-        print_nil(f, v, verb, top);
-        break;
-    case TVAL_BOOL:
-        if (verb == 't' || verb == 'v')
-            pad(f, v->v.b ? STR("true") : STR("false"));
+    struct buf literal = { 0 };
+    quote(&literal, text);
+    for (size_t at = 0, size; at < literal.n; at += size) {
+        rune r = utf8_decode(str_from(buf_view(&literal), at), &size);
+        if (r < 0x80)
+            buf_byte(out, (char)r);
         else
-            bad_verb(f, v, verb);
-        break;
-    case TVAL_INT:
-    case TVAL_UINT:
-        format_int(f, v, verb);
-        break;
-    case TVAL_FLOAT:
-    case TVAL_COMPLEX:
-        if (!is_one_of(verb, "vbgGxXfFeE"))
-            bad_verb(f, v, verb);
-        else if (v->kind == TVAL_FLOAT)
-            format_double(f, v->v.f, verb);
-        else
-            format_complex(f, v, verb);
-        break;
-    case TVAL_STR:
-        format_string(f, v, v->v.s, verb);
-        break;
-    case TVAL_LIST:
-    case TVAL_MAP:
-        print_elements(f, v, verb);
-        break;
-    case TVAL_STRUCT:
-        if (v->class->pointer && !top) {
-            buf_printf(f->out, "0x%llx", (unsigned long long)(uintptr_t)v->v.ref.p);
-            break;
-        }
-        if (v->class->pointer && !f->plain)
-            buf_byte(f->out, '&');
-        print_struct(f, v, verb);
-        break;
-    case TVAL_TIME:
-        print_time(f, v, verb);
-        break;
+            buf_printf(out, r <= 0xFFFF ? "\\u%04x" : "\\U%08x", r);
     }
-    f->depth--;
+    buf_deinit(&literal);
 }
 
-/* ---- the format ---- */
-
-static void clear_flags(struct fmt *f)
+/* Returns whether text can stand between backquotes on one line. */
+static bool fits_raw_literal(struct str text)
 {
-    *f = (struct fmt){ .out = f->out };
+    for (size_t i = 0; i < text.n; i++) {
+        unsigned char c = (unsigned char)text.p[i];
+        if (c == '`' || c == 0x7F || (c < ' ' && c != '\t'))
+            return false;
+    }
+    return utf8_valid(text) && !str_contains(text, STR("\uFEFF"));
 }
 
-struct directive {
-    struct str format;
-    size_t i;
-    const struct tval *args;
-    size_t args_count, arg;
-    bool reordered, good_index, after_index;
+static void write_hex_bytes(struct buf *out, struct str bytes, const struct style *s)
+{
+    bool separate = s->flags & STYLE_SPACE;
+    size_t start = out->n;
+
+    for (size_t i = 0; i < bytes.n; i++) {
+        if (separate && i > 0)
+            buf_byte(out, ' ');
+        if ((s->flags & STYLE_ALTERNATE) && (separate || i == 0))
+            buf_c(out, "0x");
+        buf_byte(out, "0123456789abcdef"[(unsigned char)bytes.p[i] >> 4]);
+        buf_byte(out, "0123456789abcdef"[bytes.p[i] & 15]);
+    }
+    if (s->verb == 'X')
+        uppercase_from(out, start);
+}
+
+static void write_string(struct buf *out, struct str text, const struct style *s)
+{
+    size_t start = out->n;
+    bool hex = s->verb == 'x' || s->verb == 'X';
+    if (s->precision != UNSET)
+        text =
+            hex ? str_sub(text, 0, (size_t)s->precision) : utf8_prefix(text, (size_t)s->precision);
+
+    if (hex) {
+        write_hex_bytes(out, text, s);
+    } else if (s->verb != 'q' && !(s->flags & STYLE_SOURCE)) {
+        buf_str(out, text);
+    } else if ((s->flags & STYLE_ALTERNATE) && fits_raw_literal(text)) {
+        buf_byte(out, '`');
+        buf_str(out, text);
+        buf_byte(out, '`');
+    } else {
+        write_literal(out, go_quote, text, s);
+    }
+    pad_field(out, start, 0, s);
+}
+
+/* Formats an integer for %c, %q and %U. */
+static void write_code_point(struct buf *out, uint64_t code, const struct style *s)
+{
+    size_t start = out->n;
+    rune r = code <= UNICODE_MAX ? (rune)code : RUNE_ERROR;
+
+    if (s->verb == 'U') {
+        buf_printf(out, "U+%.*" PRIX64, s->precision > 4 ? s->precision : 4, code);
+        if ((s->flags & STYLE_ALTERNATE) && r == code && rune_is_printable(r)) {
+            buf_c(out, " '");
+            utf8_append(out, r);
+            buf_byte(out, '\'');
+        }
+        pad_with_spaces(out, start, s);
+        return;
+    }
+
+    utf8_append(out, r);
+    if (s->verb == 'q' && !out->overflow) {
+        char encoded[4];
+        size_t size = out->n - start;
+        memcpy(encoded, out->p + start, size);
+        buf_truncate(out, start);
+        write_literal(out, go_quote_rune, str_of(encoded, size), s);
+    }
+    pad_field(out, start, 0, s);
+}
+
+/* ---- numbers ---- */
+
+static const struct radix {
+    char verb;
+    unsigned digit_bits; /* 0 for decimal */
+    const char *prefix, *alternate_prefix;
+} radixes[] = {
+    { 'd', 0, "", "" },   { 'x', 4, "", "0x" }, { 'X', 4, "", "0x" },
+    { 'b', 1, "", "0b" }, { 'o', 3, "", "" },   { 'O', 3, "0o", "0o" },
 };
 
-/* Digits at d->i; false if there are none or the number is too large (then all of them are skipped). */
-static bool parse_number(struct directive *d, int64_t *n)
+static const struct radix *radix_of(rune verb)
 {
-    bool found = false;
-    *n = 0;
-    while (d->i < d->format.n && ascii_is_digit(d->format.p[d->i])) {
-        if (*n > WIDTH_MAX) {
-            *n = 0;
-            d->i = d->format.n; /* Go gives up on the rest of the format */
-            return false;
+    for (size_t i = 0; i < ARRAY_LEN(radixes); i++)
+        if ((rune)radixes[i].verb == verb)
+            return &radixes[i];
+    return &radixes[0];
+}
+
+static struct str integer_digits(char space[64], uint64_t value, unsigned digit_bits)
+{
+    if (digit_bits == 0)
+        return str_of(space, (size_t)(num_put_u64(space, value) - space));
+
+    size_t first = 64;
+    do {
+        space[--first] = "0123456789abcdef"[value & ((1u << digit_bits) - 1)];
+        value >>= digit_bits;
+    } while (value);
+    return str_of(space + first, 64 - first);
+}
+
+/* An integer consists of a sign, a prefix, leading zeros and digits. Unlike in C, the prefix does
+ * not count towards the width when the field is filled with zeros. */
+static void write_integer(struct buf *out, bool negative, uint64_t magnitude, const struct style *s)
+{
+    const struct radix *radix = radix_of(s->verb);
+    bool alternate = s->flags & STYLE_ALTERNATE;
+    char space[64];
+    struct str digits = integer_digits(space, magnitude, radix->digit_bits);
+    struct str sign = sign_text(negative, s->flags);
+
+    int places = s->precision;
+    if (places == UNSET && (s->flags & (STYLE_ZERO | STYLE_LEFT)) == STYLE_ZERO)
+        places = s->width - (int)sign.n;
+    size_t zeros = places > (int)digits.n ? (size_t)places - digits.n : 0;
+    if (alternate && radix->digit_bits == 3 && zeros == 0 && magnitude != 0)
+        zeros = 1;
+
+    size_t start = out->n;
+    if (magnitude != 0 || s->precision != 0) {
+        const char *prefix = alternate ? radix->alternate_prefix : radix->prefix;
+        if (sign.n)
+            buf_str(out, sign);
+        if (*prefix)
+            buf_c(out, prefix);
+        if (zeros)
+            buf_fill(out, '0', zeros);
+        buf_str(out, digits);
+    }
+    if (s->verb == 'X')
+        uppercase_from(out, start);
+    pad_with_spaces(out, start, s);
+}
+
+/* Appends x >= 0 as its integer significand and binary exponent (%b). */
+static void write_binary_float(struct buf *out, double x)
+{
+    int exponent = (x < DBL_MIN ? DBL_MIN_EXP - 1 : ilogb(x)) - (DBL_MANT_DIG - 1);
+    buf_printf(out, "%.0fp%+d", ldexp(x, -exponent), exponent);
+}
+
+/* Appends x >= 0 for %x and %X. This is C's %a, except that the leading digit of a nonzero number
+ * is always 1, even after rounding, and that the exponent has at least two digits. */
+static void write_hex_float(struct buf *out, double x, const struct style *s)
+{
+    int exponent = x == 0 ? 0 : ilogb(x), places = s->precision;
+    double significand = ldexp(x, -exponent);
+    bool alternate = s->flags & STYLE_ALTERNATE;
+
+    if (places != UNSET && 4 * places < DBL_MANT_DIG)
+        significand = ldexp(nearbyint(ldexp(significand, 4 * places)), -4 * places);
+    if (significand == 2) {
+        significand = 1;
+        exponent++;
+    }
+    if (alternate && s->verb == 'x' && places == UNSET && fmod(significand, 0x1p-16) == 0)
+        places = 4; /* Go shows at least four places for %#x, but not for %#X */
+
+    buf_printf(out, alternate ? "%#.*a" : "%.*a", places, significand);
+    if (!out->overflow)
+        buf_truncate(out, out->n - strlen("+0"));
+    buf_printf(out, "%+03d", exponent);
+}
+
+/* Appends x >= 0 in the notation 'e', 'f' or 'g'. The alternate form is the same as C's, except
+ * that %#g without a precision uses more than six digits if the value needs them. */
+static void write_decimal_float(struct buf *out, double x, char notation, const struct style *s)
+{
+    int precision = s->precision == UNSET && notation != 'g' ? 6 : s->precision;
+    bool alternate = s->flags & STYLE_ALTERNATE;
+
+    if (alternate && precision == UNSET) {
+        char six_digits[NUM_F64_MAX];
+        double rounded;
+        (void)snprintf(six_digits, sizeof six_digits, "%g", x);
+        alternate = num_parse_f64(str_c(six_digits), &rounded, NULL) && rounded == x;
+    }
+    if (alternate)
+        buf_printf(out,
+                   notation == 'e'   ? "%#.*e"
+                   : notation == 'f' ? "%#.*f"
+                                     : "%#.*g",
+                   precision, x);
+    else
+        num_write_f64(out, x, notation, precision);
+}
+
+static void write_float(struct buf *out, double x, const struct style *s)
+{
+    size_t start = out->n;
+    struct str sign = sign_text(signbit(x) && !isnan(x), s->flags);
+
+    if (!isfinite(x)) {
+        buf_str(out, isinf(x) && sign.n == 0 ? STR("+") : sign);
+        buf_c(out, isinf(x) ? "Inf" : "NaN");
+        pad_with_spaces(out, start, s);
+        return;
+    }
+
+    char notation = s->verb == 'v' ? 'g' : ascii_lower((char)s->verb);
+    buf_str(out, sign);
+    if (notation == 'b')
+        write_binary_float(out, fabs(x));
+    else if (notation == 'x')
+        write_hex_float(out, fabs(x), s);
+    else
+        write_decimal_float(out, fabs(x), notation, s);
+    if (verb_in(s, "EGX"))
+        uppercase_from(out, start);
+    pad_field(out, start, sign.n, s);
+}
+
+/* ---- values ---- */
+
+/* Appends a scalar. Returns false, and appends nothing, if the verb does not apply to its kind. */
+static bool write_scalar(struct buf *out, const struct tval *v, const struct style *s)
+{
+    static const char *const verbs[] = {
+        [TVAL_BOOL] = "vt",          [TVAL_INT] = "vdbcoOqxXU",     [TVAL_UINT] = "vdbcoOqxXU",
+        [TVAL_FLOAT] = "vfgebFGExX", [TVAL_COMPLEX] = "vfgebFGExX", [TVAL_STR] = "vsqxX",
+    };
+    if (!verb_in(s, verbs[v->kind]))
+        return false;
+
+    struct style changed = *s;
+    if (v->kind == TVAL_STR) {
+        write_string(out, v->v.s, s);
+    } else if (v->kind == TVAL_BOOL) {
+        write_padded(out, v->v.b ? STR("true") : STR("false"), s);
+    } else if (v->kind == TVAL_FLOAT) {
+        write_float(out, v->v.f, s);
+    } else if (v->kind == TVAL_COMPLEX) {
+        changed.flags |= STYLE_PLUS;
+        buf_byte(out, '(');
+        write_float(out, v->v.c.re, s);
+        write_float(out, v->v.c.im, &changed);
+        buf_c(out, "i)");
+    } else if (verb_in(s, "cqU")) {
+        write_code_point(out, v->v.u, s);
+    } else {
+        bool negative = v->kind == TVAL_INT && v->v.i < 0;
+        if (v->kind == TVAL_UINT && (s->flags & STYLE_SOURCE)) {
+            changed.verb = 'x';
+            changed.flags |= STYLE_ALTERNATE;
         }
-        *n = *n * 10 + (d->format.p[d->i++] - '0');
-        found = true;
-    }
-    return found;
-}
-
-/* "[n]" at d->i selects the next argument. */
-static void parse_index(struct directive *d)
-{
-    d->after_index = false;
-    if (d->i >= d->format.n || d->format.p[d->i] != '[')
-        return;
-    d->reordered = true;
-    struct str rest = str_from(d->format, d->i);
-    size_t close = rest.n < 3 ? STR_NPOS : str_find_byte(rest, ']');
-    if (close == STR_NPOS) {
-        d->i++;
-        d->good_index = false;
-        return;
-    }
-    size_t end = d->i + close;
-    int64_t n;
-    d->i++;
-    bool ok = parse_number(d, &n) && d->i == end;
-    d->i = end + 1;
-    if (ok && n >= 1 && (size_t)(n - 1) < d->args_count)
-        d->arg = (size_t)(n - 1);
-    else
-        d->good_index = false;
-    d->after_index = ok;
-}
-
-/* A "*": the next argument as a number. */
-static bool int_argument(struct directive *d, int64_t *n)
-{
-    *n = 0;
-    if (d->arg >= d->args_count)
-        return false;
-    const struct tval *v = &d->args[d->arg++];
-    if (v->kind == TVAL_INT)
-        *n = v->v.i;
-    else if (v->kind == TVAL_UINT && v->v.u <= INT64_MAX)
-        *n = (int64_t)v->v.u;
-    else
-        return false;
-    if (*n > WIDTH_MAX || *n < -WIDTH_MAX) {
-        *n = 0;
-        return false;
+        write_integer(out, negative, negative ? 0 - v->v.u : v->v.u, &changed);
     }
     return true;
 }
 
-static bool at_star(struct directive *d)
+/* Appends the address in a pointer, list or map. Returns false if the verb does not apply. */
+static bool write_address(struct buf *out, const struct tval *v, const struct style *s)
 {
-    if (d->i < d->format.n && d->format.p[d->i] == '*') {
-        d->i++;
+    if (!verb_in(s, "pvbodxX"))
+        return false;
+
+    struct style number = *s;
+    if (verb_in(s, "pv")) {
+        number.verb = 'x';
+        number.flags ^= STYLE_ALTERNATE;
+    }
+    if (s->flags & STYLE_SOURCE)
+        buf_printf(out, "(%.*s)(", STR_ARG(v->class->name));
+    if (s->verb == 'v' && !v->v.ref.p)
+        write_padded(out, s->flags & STYLE_SOURCE ? STR("nil") : STR("<nil>"), s);
+    else
+        write_integer(out, false, (uintptr_t)v->v.ref.p, &number);
+    if (s->flags & STYLE_SOURCE)
+        buf_byte(out, ')');
+    return true;
+}
+
+/* Appends the text of the value's String or GoString method. Returns false if the value has no
+ * such method or the style does not use it. */
+static bool write_method_text(struct buf *out, const struct tval *v, const struct style *s)
+{
+    void (*method)(const struct tval *, struct buf *) = v->class ? v->class->string : NULL;
+    if (s->flags & STYLE_SOURCE)
+        method = v->kind == TVAL_TIME ? tval_time_go_syntax : NULL;
+    if (!method || (s->flags & STYLE_RAW) || !verb_in(s, "vsqxX"))
+        return false;
+
+    if (verb_in(s, "vs") && s->precision == UNSET) {
+        size_t start = out->n;
+        method(v, out);
+        pad_field(out, start, 0, s);
         return true;
     }
-    return false;
+
+    struct buf text = { .limit_bytes = out->limit_bytes };
+    struct style unquoted = *s;
+    unquoted.flags &= ~(unsigned)STYLE_SOURCE;
+    method(v, &text);
+    write_string(out, buf_view(&text), &unquoted);
+    out->overflow |= text.overflow;
+    buf_deinit(&text);
+    return true;
 }
 
-static void parse_flags(struct fmt *f, struct directive *d)
+/* A verb such as %d shows the private fields of Go's time.Time. This class describes them. */
+static void time_nanoseconds(const void *self, struct tval *out)
 {
-    for (; d->i < d->format.n; d->i++) {
-        char c = d->format.p[d->i];
-        if (c == '#')
-            f->sharp = true;
-        else if (c == '0')
-            f->zero = true;
-        else if (c == '+')
-            f->plus = true;
-        else if (c == '-')
-            f->minus = true;
-        else if (c == ' ')
-            f->space = true;
-        else
-            return;
+    static const struct tval_class uint64 = { .name = STR_INIT("uint64"), .kind = TVAL_UINT };
+    const struct tval_time *time = self;
+    *out = (struct tval){ .kind = TVAL_UINT, .class = &uint64, .v.u = (uint64_t)time->t.ns };
+}
+
+static void time_seconds_since_year_1(const void *self, struct tval *out)
+{
+    const struct tval_time *time = self;
+    *out = tval_int64((int64_t)((uint64_t)time->t.s + UINT64_C(62135596800)));
+}
+
+static void time_location(const void *self, struct tval *out)
+{
+    const struct tval_time *time = self;
+    *out = tval_ref(&tval_zone_class, time->in, 0);
+}
+
+static const struct tval_field time_fields[] = {
+    { .name = STR_INIT("wall"), .get = time_nanoseconds },
+    { .name = STR_INIT("ext"), .get = time_seconds_since_year_1 },
+    { .name = STR_INIT("loc"), .get = time_location },
+};
+static const struct tval_class time_fields_class = {
+    .name = STR_INIT("time.Time"),
+    .kind = TVAL_STRUCT,
+    .fields = time_fields,
+    .fields_count = ARRAY_LEN(time_fields),
+};
+
+static void write_value(struct buf *out, const struct tval *v, const struct style *s, int depth);
+
+/* Appends the members of a list, map or struct between their brackets. */
+static void write_members(struct buf *out, const struct tval *v, const struct style *s, int depth)
+{
+    bool source = s->flags & STYLE_SOURCE, is_struct = v->kind == TVAL_STRUCT;
+    const struct tval_class *class = v->class;
+    if (depth >= NESTING_MAX) {
+        out->overflow = true;
+        return;
     }
-}
 
-static void parse_width(struct fmt *f, struct directive *d)
-{
-    if (at_star(d)) {
-        f->has_width = int_argument(d, &f->width);
-        if (!f->has_width)
-            buf_c(f->out, "%!(BADWIDTH)");
-        if (f->width < 0) {
-            f->width = -f->width;
-            f->minus = true;
+    if (source)
+        buf_str(out, str_from(class->name, class->pointer ? 1 : 0));
+    if (source && !is_struct && !v->v.ref.p) {
+        buf_c(out, "(nil)");
+        return;
+    }
+    buf_c(out, source || is_struct ? "{" : v->kind == TVAL_MAP ? "map[" : "[");
+
+    size_t count = is_struct ? class->fields_count : v->v.ref.n;
+    for (size_t i = 0; i < count && !out->overflow; i++) {
+        struct tval key = tval_str(STR_EMPTY), member = { 0 };
+        if (is_struct)
+            class->fields[i].get(v->v.ref.p, &member);
+        else
+            class->at(v, i, &key.v.s, &member);
+
+        if (i > 0)
+            buf_c(out, source ? ", " : " ");
+        if (v->kind == TVAL_MAP) {
+            write_value(out, &key, s, depth + 1);
+            buf_byte(out, ':');
+        } else if (is_struct && (s->flags & (STYLE_SOURCE | STYLE_FIELD_NAMES))) {
+            buf_printf(out, "%.*s:", STR_ARG(class->fields[i].name));
         }
-        d->after_index = false;
-        return;
+        write_value(out, &member, s, depth + 1);
     }
-    f->has_width = parse_number(d, &f->width);
-    if (d->after_index && f->has_width)
-        d->good_index = false;
+    buf_byte(out, source || is_struct ? '}' : ']');
 }
 
-static void parse_precision(struct fmt *f, struct directive *d)
+static void write_operand(struct buf *out, const struct tval *v, const struct style *s);
+
+static void begin_diagnostic(struct buf *out, rune verb)
 {
-    if (d->i + 1 >= d->format.n || d->format.p[d->i] != '.')
-        return;
-    d->i++;
-    if (d->after_index)
-        d->good_index = false;
-    parse_index(d);
-    if (at_star(d)) {
-        f->has_prec = int_argument(d, &f->prec) && f->prec >= 0;
-        if (!f->has_prec)
-            buf_c(f->out, "%!(BADPREC)");
-        d->after_index = false;
-        return;
-    }
-    parse_number(d, &f->prec); /* none is 0 */
-    f->has_prec = true;
+    buf_c(out, "%!");
+    utf8_append(out, verb);
+    buf_byte(out, '(');
 }
 
-static void print_argument(struct fmt *f, const struct tval *v, rune verb)
+/* Appends "type=value" for a diagnostic. The style's verb must be 'v'. */
+static void write_type_and_value(struct buf *out, const struct tval *v, const struct style *s)
 {
-    if (verb == 'T') {
-        pad(f, tval_is_nil(v) ? STR("<nil>") : cut(f, tval_type_name(v)));
+    if (tval_is_nil(v)) {
+        buf_c(out, "<nil>");
         return;
     }
-    if (verb == 'v' || verb == 'w') {
-        f->sharp_v = f->sharp;
-        f->sharp = false;
-        f->plus_v = f->plus;
-        f->plus = false;
-    }
-    if (verb == 'w') {
-        bad_verb(f, v, verb);
-        return;
-    }
-    if (verb == 'p') {
-        if (v->kind == TVAL_LIST || v->kind == TVAL_MAP || (v->class && v->class->pointer))
-            buf_printf(f->out, "0x%llx", (unsigned long long)(uintptr_t)v->v.ref.p);
-        else
-            bad_verb(f, v, verb);
-        return;
-    }
-    print_value(f, v, verb, true);
+    buf_str(out, tval_type_name(v));
+    buf_byte(out, '=');
+    write_operand(out, v, s);
 }
 
-/* One directive behind its '%'. */
-static void format_directive(struct fmt *f, struct directive *d)
+/* Appends the diagnostic for a verb that does not apply to the value, such as %!d(string=a). */
+static void write_mismatch(struct buf *out, const struct tval *v, const struct style *s)
 {
-    clear_flags(f);
-    d->good_index = true;
-    parse_flags(f, d);
-    parse_index(d);
-    parse_width(f, d);
-    parse_precision(f, d);
-    if (!d->after_index)
-        parse_index(d);
-    if (d->i >= d->format.n) {
-        buf_c(f->out, "%!(NOVERB)");
+    struct style raw = *s;
+    raw.verb = 'v';
+    raw.flags |= STYLE_RAW;
+
+    begin_diagnostic(out, s->verb);
+    write_type_and_value(out, v, &raw);
+    buf_byte(out, ')');
+}
+
+/* Appends a value that is nested in `depth` others. Only an outermost pointer is followed. */
+static void write_value(struct buf *out, const struct tval *v, const struct style *s, int depth)
+{
+    if (write_method_text(out, v, s))
         return;
-    }
-    size_t size;
-    rune verb = utf8_decode(str_from(d->format, d->i), &size);
-    d->i += size;
-    if (verb == '%') {
-        buf_byte(f->out, '%');
-    } else if (!d->good_index || d->arg >= d->args_count) {
-        buf_c(f->out, "%!");
-        utf8_append(f->out, verb);
-        buf_c(f->out, d->good_index ? "(MISSING)" : "(BADINDEX)");
+
+    bool applies = true;
+    if (tval_is_nil(v)) {
+        buf_c(out, s->flags & STYLE_SOURCE ? "interface {}(nil)" : "<nil>");
+    } else if (v->kind <= TVAL_STR) {
+        applies = write_scalar(out, v, s);
+    } else if (v->kind == TVAL_TIME) {
+        const struct tval fields = tval_ref(&time_fields_class, &v->v.time, 0);
+        write_members(out, &fields, s, depth);
+    } else if (v->class->pointer && (depth > 0 || !v->v.ref.p)) {
+        applies = write_address(out, v, s);
     } else {
-        print_argument(f, &d->args[d->arg++], verb);
+        if (v->class->pointer)
+            buf_byte(out, '&');
+        write_members(out, v, s, depth);
+    }
+    if (!applies)
+        write_mismatch(out, v, s);
+}
+
+/* Appends an argument of printf. %T, %p and %w apply to it as a whole, not to its members. */
+static void write_operand(struct buf *out, const struct tval *v, const struct style *s)
+{
+    bool nil = tval_is_nil(v);
+
+    if (nil && verb_in(s, "vT")) {
+        write_padded(out, STR("<nil>"), s);
+    } else if (s->verb == 'T') {
+        write_string(out, tval_type_name(v), s);
+    } else if (!nil && s->verb != 'p' && s->verb != 'w') {
+        write_value(out, v, s, 0);
+    } else {
+        bool has_address = v->kind == TVAL_LIST || v->kind == TVAL_MAP ||
+                           (v->kind == TVAL_STRUCT && v->class->pointer);
+        if (!has_address || !write_address(out, v, s))
+            write_mismatch(out, v, s);
     }
 }
 
-static void print_extra(struct fmt *f, const struct directive *d)
+/* ---- directives ---- */
+
+/* An explicit argument index, "[n]". */
+struct index {
+    enum { INDEX_ABSENT, INDEX_MALFORMED, INDEX_NUMBER } form;
+    uint64_t number; /* counted from 1; 0 if malformed */
+};
+
+/* A width or precision: an optional index, and then "*", digits or nothing. */
+struct amount {
+    struct index index;
+    bool star;
+    int literal; /* or UNSET */
+};
+
+struct directive {
+    unsigned flags;
+    struct amount width, precision;
+    bool has_precision;
+    struct index operand;
+    bool has_verb; /* false if the format ends within the directive */
+    rune verb;
+};
+
+static bool skip_byte(struct str *rest, char c)
 {
-    clear_flags(f);
-    buf_c(f->out, "%!(EXTRA ");
-    for (size_t i = d->arg; i < d->args_count; i++) {
-        if (i > d->arg)
-            buf_c(f->out, ", ");
-        print_typed(f, &d->args[i]);
-    }
-    buf_byte(f->out, ')');
+    if (rest->n == 0 || rest->p[0] != c)
+        return false;
+    *rest = str_of(rest->p + 1, rest->n - 1);
+    return true;
 }
+
+static struct index parse_index(struct str *rest)
+{
+    if (!skip_byte(rest, '['))
+        return (struct index){ INDEX_ABSENT, 0 };
+
+    /* An index is a few digits. The bound keeps a format of many "%[" from taking quadratic time. */
+    size_t close = rest->n < 2 ? STR_NPOS : str_find_byte(str_sub(*rest, 0, 256), ']');
+    if (close == STR_NPOS)
+        return (struct index){ INDEX_MALFORMED, 0 };
+
+    uint64_t number;
+    bool valid = num_parse_u64(str_sub(*rest, 0, close), 10, &number);
+    *rest = str_from(*rest, close + 1);
+    return valid ? (struct index){ INDEX_NUMBER, number } : (struct index){ INDEX_MALFORMED, 0 };
+}
+
+/* A number above LITERAL_NUMBER_MAX discards the rest of the format. */
+static struct amount parse_amount(struct str *rest)
+{
+    struct amount a = { .index = parse_index(rest), .literal = UNSET };
+    a.star = skip_byte(rest, '*');
+
+    while (!a.star && rest->n > 0 && ascii_is_digit(rest->p[0])) {
+        a.literal = (a.literal == UNSET ? 0 : a.literal * 10) + (rest->p[0] - '0');
+        *rest = str_from(*rest, a.literal > LITERAL_NUMBER_MAX ? rest->n : 1);
+    }
+    return a;
+}
+
+/* Returns whether the index in front of an amount selects the value to format. */
+static bool selects_operand(const struct amount *a)
+{
+    return a->index.form == INDEX_NUMBER && !a->star;
+}
+
+/* Consumes the directive at the start of *rest, which is the text behind a percent sign. */
+static struct directive parse_directive(struct str *rest)
+{
+    struct directive d = { .width.literal = UNSET, .precision.literal = UNSET };
+
+    /* Most directives are a single letter. */
+    if (rest->n > 0 && !ascii_is_alpha(rest->p[0])) {
+        for (size_t flag; rest->n > 0; *rest = str_from(*rest, 1)) {
+            if ((flag = str_find_byte(STR(FLAG_CHARACTERS), rest->p[0])) == STR_NPOS)
+                break;
+            d.flags |= 1u << flag;
+        }
+        d.width = parse_amount(rest);
+        d.has_precision = rest->n > 1 && skip_byte(rest, '.');
+        if (d.has_precision)
+            d.precision = parse_amount(rest);
+        if (!selects_operand(d.has_precision ? &d.precision : &d.width))
+            d.operand = parse_index(rest);
+    }
+
+    d.has_verb = rest->n > 0;
+    if (d.has_verb) {
+        size_t size;
+        d.verb = utf8_decode(*rest, &size);
+        *rest = str_from(*rest, size);
+    }
+    return d;
+}
+
+struct arguments {
+    const struct tval *v;
+    size_t n, next;
+    bool indexed; /* the format has an explicit index, so unused arguments are not reported */
+};
+
+/* Continues at the argument that an index names. Returns false if there is no such argument. */
+static bool arguments_seek(struct arguments *args, struct index index)
+{
+    if (index.form == INDEX_ABSENT)
+        return true;
+    args->indexed = true;
+    if (index.number == 0 || index.number > args->n)
+        return false;
+    args->next = (size_t)index.number - 1;
+    return true;
+}
+
+/* Consumes the argument for a "*". Returns false unless it is an integer of at least `least`. */
+static bool arguments_next_amount(struct arguments *args, int least, int *amount)
+{
+    if (args->next == args->n)
+        return false;
+
+    const struct tval *v = &args->v[args->next++];
+    if ((v->kind != TVAL_INT && v->kind != TVAL_UINT) || v->v.i < least || v->v.i > STAR_NUMBER_MAX)
+        return false;
+    *amount = (int)v->v.i;
+    return true;
+}
+
+/* Computes the style of a directive and moves args to the value to format. Diagnostics for an
+ * invalid width or precision are appended to out. Returns false if an index is invalid. */
+static bool bind_directive(struct buf *out, const struct directive *d, struct arguments *args,
+                           struct style *s)
+{
+    *s = (struct style){ .verb = d->verb, .flags = d->flags, .precision = UNSET };
+    if (verb_in(s, "vw")) {
+        s->flags &= ~(unsigned)(STYLE_PLUS | STYLE_ALTERNATE);
+        s->flags |= (d->flags & STYLE_PLUS ? STYLE_FIELD_NAMES : 0u) |
+                    (d->flags & STYLE_ALTERNATE ? STYLE_SOURCE : 0u);
+    }
+
+    bool valid = arguments_seek(args, d->width.index);
+    if (d->width.literal != UNSET)
+        s->width = d->width.literal;
+    else if (d->width.star && !arguments_next_amount(args, -STAR_NUMBER_MAX, &s->width))
+        buf_c(out, "%!(BADWIDTH)");
+    if (s->width < 0) {
+        s->width = -s->width;
+        s->flags |= STYLE_LEFT;
+    }
+
+    valid &= arguments_seek(args, d->precision.index);
+    if (d->has_precision && !d->precision.star)
+        s->precision = d->precision.literal == UNSET ? 0 : d->precision.literal;
+    else if (d->precision.star && !arguments_next_amount(args, 0, &s->precision))
+        buf_c(out, "%!(BADPREC)");
+
+    valid &= arguments_seek(args, d->operand);
+    return valid &&
+           !(selects_operand(&d->width) && (d->width.literal != UNSET || d->has_precision));
+}
+
+static void run_directive(struct buf *out, const struct directive *d, struct arguments *args)
+{
+    struct style style;
+    bool indexes_valid = bind_directive(out, d, args, &style);
+
+    if (!d->has_verb) {
+        buf_c(out, "%!(NOVERB)");
+    } else if (d->verb == '%') {
+        buf_byte(out, '%');
+    } else if (indexes_valid && args->next < args->n) {
+        write_operand(out, &args->v[args->next++], &style);
+    } else {
+        begin_diagnostic(out, d->verb);
+        buf_c(out, indexes_valid ? "MISSING)" : "BADINDEX)");
+    }
+}
+
+/* ---- entry points ---- */
 
 void format_printf(struct buf *out, struct str format, const struct tval *args, size_t n)
 {
-    struct fmt f = { .out = out };
-    struct directive d = { .format = format, .args = args, .args_count = n };
-    while (d.i < format.n && !out->overflow) {
-        size_t at = str_find_byte(str_from(format, d.i), '%');
-        size_t text = at == STR_NPOS ? format.n - d.i : at;
-        buf_append(out, format.p + d.i, text);
-        d.i += text;
-        if (d.i >= format.n)
-            break;
-        d.i++;
-        format_directive(&f, &d);
+    struct arguments arguments = { .v = args, .n = n };
+
+    while (format.n > 0 && !out->overflow) {
+        if (skip_byte(&format, '%')) {
+            const struct directive d = parse_directive(&format);
+            run_directive(out, &d, &arguments);
+        } else {
+            struct str text = str_sub(format, 0, str_find_byte(format, '%'));
+            buf_str(out, text);
+            format = str_from(format, text.n);
+        }
     }
-    if (!d.reordered && d.arg < n)
-        print_extra(&f, &d);
+
+    if (arguments.indexed || arguments.next == n)
+        return;
+    for (size_t i = arguments.next; i < n; i++) {
+        buf_c(out, i == arguments.next ? "%!(EXTRA " : ", ");
+        write_type_and_value(out, &args[i], &default_style);
+    }
+    buf_byte(out, ')');
 }
 
-static void print_joined(struct fmt *f, const struct tval *args, size_t n, const struct tval *missing)
+void tval_print(const struct tval *v, struct buf *out)
 {
-    bool previous = true;
+    if (v->kind == TVAL_STR && !v->class)
+        buf_str(out, v->v.s);
+    else if (v->kind == TVAL_INT && !v->class)
+        buf_i64(out, v->v.i);
+    else
+        write_value(out, v, &default_style, 0);
+}
+
+void tval_print_plain(const struct tval *v, struct buf *out)
+{
+    if (v->kind == TVAL_STRUCT && v->v.ref.p && !v->class->string)
+        write_members(out, v, &default_style, 0);
+    else
+        tval_print(v, out);
+}
+
+/* Appends values with a space between neighbours of which neither is a string. A nil value is
+ * replaced by *missing, or is omitted if that is NULL. */
+static void join_values(struct buf *out, const struct tval *args, size_t n,
+                        const struct tval *missing,
+                        void (*print)(const struct tval *, struct buf *))
+{
+    const struct tval *previous = NULL;
+
     for (size_t i = 0; i < n; i++) {
         const struct tval *v = tval_is_nil(&args[i]) ? missing : &args[i];
         if (!v)
             continue;
-        bool string = v->kind == TVAL_STR;
-        if (!string && !previous)
-            buf_byte(f->out, ' ');
-        print_value(f, v, 'v', true);
-        previous = string;
+        if (previous && previous->kind != TVAL_STR && v->kind != TVAL_STR)
+            buf_byte(out, ' ');
+        print(v, out);
+        previous = v;
     }
 }
 
 void format_print(struct buf *out, const struct tval *args, size_t n)
 {
-    print_joined(&(struct fmt){ .out = out }, args, n, &(struct tval){ .kind = TVAL_NIL });
+    static const struct tval nil = { .kind = TVAL_NIL };
+    join_values(out, args, n, &nil, tval_print);
 }
 
 void format_plain(struct buf *out, const struct tval *args, size_t n, const struct tval *missing)
 {
-    print_joined(&(struct fmt){ .out = out, .plain = true }, args, n, missing);
+    join_values(out, args, n, missing, tval_print_plain);
 }
 
 void format_println(struct buf *out, const struct tval *args, size_t n)
 {
-    struct fmt f = { .out = out };
     for (size_t i = 0; i < n; i++) {
         if (i > 0)
             buf_byte(out, ' ');
-        print_value(&f, &args[i], 'v', true);
+        tval_print(&args[i], out);
     }
     buf_byte(out, '\n');
-}
-
-void tval_print(const struct tval *v, struct buf *out)
-{
-    format_print(out, v, 1);
-}
-
-void tval_print_plain(const struct tval *v, struct buf *out)
-{
-    struct fmt f = { .out = out, .plain = true };
-    print_value(&f, v, 'v', true);
 }
