@@ -1,9 +1,21 @@
-/* OTLP metrics become series: resource and scope give labels to all that is in them, each data point makes one series or, of classic
- * histograms and summaries, several. A request is kept whole or not at all, but for new series that the store has no memory for.
+/* Stores an OTLP ExportMetricsServiceRequest.
  *
- * OT1  Names of attributes point into the message, unless they are no UTF-8. Texts that were made live in t->arena: the request's, within a point its own.
- * OT2  The batch is not partial while the request is walked, so in_batch_problem() is false, and ends the walk. */
-#include "base/base64.h"
+ * A request is a tree of resources, scopes, metrics and data points. The receiver walks the
+ * encoded message in place and appends to one batch as it goes; no decoded copy is built. decode()
+ * reads the singular fields of a message into named slots by means of a table. The four kinds of
+ * data point number their fields differently but share the slots, so one code path reads them all.
+ *
+ * The labels of a series come from three layers. From the weakest to the strongest, they are:
+ *
+ *   1. the resource attributes that the configuration promotes,
+ *   2. the attributes of the data point,
+ *   3. job and instance, the scope, the type, the unit and the name, and le or quantile.
+ *
+ * Any error rejects the whole request. The exception is a new series that the storage has no
+ * memory for: it is reported, and the other series are kept. Every step charges the batch for the
+ * text that it reads, which bounds time and memory (REMOTE_EXPANDED_BYTES_MAX).
+ *
+ * A request is handled on one thread. Any number of requests may run at once. */
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/num.h"
@@ -16,778 +28,942 @@
 
 #include <math.h>
 
-#define EXEMPLAR_RUNES  128
-#define EXEMPLARS_MAX   1024 /* of a point */
-#define ZERO_THRESHOLD  1e-128
-#define LOOKBACK_MS     (5 * 60 * 1000)
-#define INFOS_MAX       10000 /* of a resource: 17 days, if its points are so far apart */
-#define FLAG_NO_VALUE   1
-#define TEMPORALITY_DELTA 1
-#define TEMPORALITY_CUMULATIVE 2
+#define ATTRIBUTES_MAX      1024 /* of one message */
+#define EXEMPLARS_MAX       1024 /* of one data point; further ones are ignored */
+#define EXEMPLAR_RUNES_MAX  128  /* of all labels of an exemplar, as OpenMetrics specifies */
+#define INFO_INTERVALS_MAX  10000
+#define LOOKBACK_DEFAULT_MS (5 * 60 * 1000)
+#define ZERO_THRESHOLD      1e-128 /* Prometheus uses this one, whatever the data point says */
 
-/* Where a kind of metric has what: field numbers of opentelemetry-proto. */
-struct kind {
-    uint32_t field; /* of Metric */
-    uint32_t attributes, flags, exemplars; /* of its data points */
-    enum series_type type;
+enum { TEMPORALITY_DELTA = 1, TEMPORALITY_CUMULATIVE = 2 };
+enum { FLAG_NO_RECORDED_VALUE = 1 };
+
+/* ---- the wire format ---- */
+
+/* The meanings of singular fields. The members of a oneof share a slot, so the last one wins. */
+enum slot {
+    SLOT_IGNORED,
+    SLOT_NAME,
+    SLOT_TEXT, /* the description of a metric, or the version of a scope */
+    SLOT_UNIT,
+    SLOT_BODY, /* the nested message */
+    SLOT_TEMPORALITY,
+    SLOT_MONOTONIC,
+    SLOT_START,
+    SLOT_TIME,
+    SLOT_VALUE,
+    SLOT_COUNT,
+    SLOT_SUM,
+    SLOT_FLAGS,
+    SLOT_SCALE,
+    SLOT_ZERO_COUNT,
+    SLOT_POSITIVE,
+    SLOT_NEGATIVE,
+    SLOT_OFFSET,
+    SLOT_QUANTILE,
+    SLOT_SPAN_ID,
+    SLOT_TRACE_ID,
+    SLOTS,
 };
-static const struct kind kinds[] = {
-    [OTLP_GAUGE] = { 5, 7, 8, 0, SERIES_GAUGE },
-    [OTLP_SUM] = { 7, 7, 8, 5, SERIES_GAUGE },
-    [OTLP_COUNTER] = { 7, 7, 8, 5, SERIES_COUNTER },
-    [OTLP_HISTOGRAM] = { 9, 9, 10, 8, SERIES_TYPE_HISTOGRAM },
-    [OTLP_EXPONENTIAL] = { 10, 1, 10, 11, SERIES_TYPE_HISTOGRAM },
-    [OTLP_SUMMARY] = { 11, 7, 8, 0, SERIES_SUMMARY },
+
+#define FIELD_NUMBERS 12
+struct schema {
+    struct {
+        enum slot slot;
+        enum pb_type type;
+    } fields[FIELD_NUMBERS]; /* by field number */
 };
 
-struct taking {
-    const struct otlp_settings *s;
-    const struct otlp_config *c;
-    struct arena *arena;
-    struct in_batch in;
-    struct str job, instance;                /* of the resource */
-    struct label_set promoted, scope, all, one; /* all: of a data point; one: of one of its series */
-    struct map64 infos; /* target_info that was written: labels and time */
-    uint64_t first_ns, last_ns;
+/* The numbers of repeated fields and of the members of oneofs. */
+enum {
+    REQUEST_RESOURCES = 1,
+    RESOURCE_SCOPES = 2,
+    RESOURCE_ATTRIBUTES = 1,
+    SCOPE_METRICS = 2,
+    SCOPE_ATTRIBUTES = 3,
+    METRIC_AS_GAUGE = 5,
+    METRIC_AS_SUM = 7,
+    METRIC_AS_HISTOGRAM = 9,
+    METRIC_AS_EXPONENTIAL = 10,
+    METRIC_AS_SUMMARY = 11,
+    DATA_POINTS = 1,
+    VALUE_AS_INT = 6, /* in NumberDataPoint and in Exemplar */
+    HISTOGRAM_COUNTS = 6,
+    HISTOGRAM_BOUNDS = 7,
+    BUCKETS_COUNTS = 2,
+    SUMMARY_QUANTILES = 6,
+    EXEMPLAR_ATTRIBUTES = 7,
+};
 
-    /* the metric */
-    enum otlp_kind kind;
-    bool delta, described;
+#define BYTES(slot)  { SLOT_##slot, PB_LEN }
+#define VARINT(slot) { SLOT_##slot, PB_VARINT }
+#define FIXED(slot)  { SLOT_##slot, PB_I64 }
+
+/* clang-format off */
+/* ResourceMetrics and ScopeMetrics. The text is the schema URL. */
+static const struct schema group_schema = { { [1] = BYTES(BODY), [3] = BYTES(TEXT) } };
+static const struct schema scope_schema = { { [1] = BYTES(NAME), [2] = BYTES(TEXT) } };
+static const struct schema metric_schema = { {
+    [1] = BYTES(NAME), [2] = BYTES(TEXT), [3] = BYTES(UNIT),
+    [METRIC_AS_GAUGE] = BYTES(BODY), [METRIC_AS_SUM] = BYTES(BODY),
+    [METRIC_AS_HISTOGRAM] = BYTES(BODY), [METRIC_AS_EXPONENTIAL] = BYTES(BODY),
+    [METRIC_AS_SUMMARY] = BYTES(BODY),
+} };
+static const struct schema data_schema = { { [2] = VARINT(TEMPORALITY), [3] = VARINT(MONOTONIC) } };
+static const struct schema number_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(VALUE), [VALUE_AS_INT] = FIXED(VALUE),
+    [8] = VARINT(FLAGS),
+} };
+static const struct schema histogram_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(COUNT), [5] = FIXED(SUM),
+    [10] = VARINT(FLAGS),
+} };
+static const struct schema exponential_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(COUNT), [5] = FIXED(SUM),
+    [6] = VARINT(SCALE), [7] = FIXED(ZERO_COUNT), [8] = BYTES(POSITIVE), [9] = BYTES(NEGATIVE),
+    [10] = VARINT(FLAGS),
+} };
+static const struct schema summary_schema = { {
+    [2] = FIXED(START), [3] = FIXED(TIME), [4] = FIXED(COUNT), [5] = FIXED(SUM),
+    [8] = VARINT(FLAGS),
+} };
+static const struct schema buckets_schema = { { [1] = VARINT(OFFSET) } };
+static const struct schema quantile_schema = { { [1] = FIXED(QUANTILE), [2] = FIXED(VALUE) } };
+static const struct schema exemplar_schema = { {
+    [2] = FIXED(TIME), [3] = FIXED(VALUE), [4] = BYTES(SPAN_ID), [5] = BYTES(TRACE_ID),
+    [VALUE_AS_INT] = FIXED(VALUE),
+} };
+/* clang-format on */
+
+/* A decoded message. The slot of an absent field is zero, including its field number. */
+struct message {
+    struct str encoded;
+    struct pb_field slots[SLOTS];
+};
+
+/* The state of one request. */
+struct ingest {
+    const struct otlp_settings *settings;
+    const struct otlp_config *config;
+    struct in_batch batch;    /* batch.scratch is reset for each data point */
+    struct arena *arena;      /* lasts for the request */
+    struct buf text;          /* scratch space for one name or value */
+    struct map info_samples;  /* the samples of target_info written so far */
+
+    /* The current resource and scope. */
+    struct arena resource_arena;
+    struct label_set promoted;   /* layer 1 */
+    struct label_set identity;   /* job and instance */
+    struct label_set scope;      /* the otel_scope_* labels */
+    int64_t first_ms, last_ms;   /* the time range of the resource's data points */
+
+    /* The current metric. */
     struct str name;
     struct series_metadata metadata;
+    bool described; /* the metadata has been stored */
+    bool delta;
+
+    /* The current data point and series. */
+    struct label_set labels;
+    series_ref ref;
+    int64_t start_ms, time_ms;
+    bool stale;
+    struct exemplar *exemplars; /* those that are not stored yet */
+    size_t exemplars_count;
 };
 
-struct point {
-    struct str message;
-    int64_t t, start;
-    bool no_value, has_sum;
-    double sum, value;
-    uint64_t count;
+/* Reports an error in the request. Always returns false. */
+static bool PRINTF_LIKE(2, 3) reject(struct ingest *in, const char *format, ...)
+{
+    struct err err;
+    va_list args;
+    va_start(args, format);
+    err_vset(&err, ERR_INVALID, format, args);
+    va_end(args);
+
+    (void)in_batch_problem(&in->batch, 400, "%s", err.text);
+    return false;
+}
+
+static bool reject_encoding(struct ingest *in)
+{
+    return reject(in, "proto: illegal wireType or unexpected EOF");
+}
+
+/* Reads the singular fields of a message and checks the framing of all its fields. Unknown fields
+ * and fields of the wrong wire type are ignored. */
+static bool decode(struct ingest *in, struct str encoded, const struct schema *schema,
+                   struct message *m)
+{
+    struct pb_reader reader;
+    *m = (struct message){ .encoded = encoded };
+    pb_reader_init(&reader, encoded);
+
+    for (struct pb_field f; pb_next(&reader, &f);)
+        if (f.number < FIELD_NUMBERS && f.type == schema->fields[f.number].type)
+            m->slots[schema->fields[f.number].slot] = f;
+    return !reader.failed || reject_encoding(in);
+}
+
+/* Calls visit for each nested message with the given field number, until one call fails. */
+static bool visit_each(struct ingest *in, struct str encoded, uint32_t number,
+                       bool (*visit)(struct ingest *, struct str))
+{
+    struct pb_reader reader;
+    pb_reader_init(&reader, encoded);
+
+    for (struct str nested; pb_next_bytes(&reader, number, &nested);)
+        if (!visit(in, nested))
+            return false;
+    return !reader.failed || reject_encoding(in);
+}
+
+static int64_t milliseconds(const struct message *m, enum slot slot)
+{
+    return pb_i64(&m->slots[slot]) / 1000000;
+}
+
+static double number_value(const struct message *m)
+{
+    const struct pb_field *f = &m->slots[SLOT_VALUE];
+    return f->number == VALUE_AS_INT ? (double)pb_i64(f) : pb_f64(f);
+}
+
+/* The values of a repeated numeric field, as raw bits. */
+struct numbers {
+    uint64_t *v;
+    size_t n, capacity;
 };
 
-static bool wrong(struct taking *t, const struct err *err)
+static bool numbers_push(struct ingest *in, struct numbers *list, uint64_t bits)
 {
-    return in_batch_problem(&t->in, 400, "%s", err->text);
+    if (list->n == REMOTE_BUCKETS_MAX)
+        return reject(in, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
+    ARENA_RESERVE(&in->batch.scratch, list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = bits;
+    return true;
 }
 
-static bool damaged(struct taking *t)
+/* Reads a repeated field of varints or 64-bit values, packed or not, into the scratch arena. */
+static bool read_numbers(struct ingest *in, struct str encoded, uint32_t number, enum pb_type type,
+                         struct numbers *list)
 {
-    return in_batch_problem(&t->in, 400, "proto: illegal wireType or unexpected EOF");
+    struct pb_reader reader;
+    bool ok = true, cut = false;
+    *list = (struct numbers){ 0 };
+    pb_reader_init(&reader, encoded);
+
+    for (struct pb_field f; ok && !cut && pb_next(&reader, &f);) {
+        if (f.number != number)
+            continue;
+        if (f.type == type) {
+            ok = numbers_push(in, list, f.value);
+        } else if (f.type == PB_LEN && type == PB_VARINT) {
+            for (uint64_t v; ok && pb_packed_varint(&f.bytes, &v, &cut);)
+                ok = numbers_push(in, list, v);
+        } else if (f.type == PB_LEN) {
+            cut = f.bytes.n % 8 != 0;
+            for (size_t at = 0; ok && at + 8 <= f.bytes.n; at += 8)
+                ok = numbers_push(in, list, get_le64((const uint8_t *)f.bytes.p + at));
+        }
+    }
+    return ok && (!cut || reject_encoding(in)) && in_batch_spend(&in->batch, list->n * COST_BUCKET);
 }
 
-/* True: only this series is left out. */
-static bool refused(struct taking *t, enum append_status status, struct labels ls)
+/* ---- attributes and labels ---- */
+
+/* Returns text itself if it is UTF-8, and otherwise a copy with U+FFFD for the invalid bytes. */
+static struct str as_utf8(struct arena *a, struct str text)
 {
-    bool go_on = in_batch_refused(&t->in, status, ls);
-    t->in.partial = false; /* OT2 */
-    return go_on;
+    if (utf8_valid(text))
+        return text.n > 0 ? text : STR_EMPTY;
+    struct buf repaired = { 0 };
+    utf8_append_valid(&repaired, text);
+    return arena_str_take(a, &repaired);
 }
 
-/* ---- attributes ---- */
-
-/* Senders cut long texts within a character, and pass on whatever a path or a command line had. */
-static struct str valid_text(struct taking *t, struct str s)
+/* Returns an AnyValue as a label value. A plain string is not copied. */
+static struct str attribute_value(struct ingest *in, struct arena *a, struct str any_value)
 {
-    struct buf b = { 0 };
-    if (utf8_valid(s))
-        return s;
-    utf8_append_valid(&b, s);
-    return arena_str_take(t->arena, &b);
-}
-
-static struct label attribute_of(struct taking *t, struct str message)
-{
-    struct label l = { STR_EMPTY, STR_EMPTY };
-    struct buf text = { 0 };
-    struct pb_reader pb;
+    struct pb_reader reader;
     struct pb_field f;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_LEN)
-            l.name = valid_text(t, f.bytes);
-        else if (f.number == 2 && f.type == PB_LEN) {
-            buf_reset(&text);
-            otlp_value_text(&text, f.bytes);
-        }
-    }
-    l.value = valid_text(t, arena_str_take(t->arena, &text));
-    return l;
+    pb_reader_init(&reader, any_value);
+    if (pb_next(&reader, &f) && f.number == 1 && f.type == PB_LEN && reader.rest.n == 0)
+        return as_utf8(a, f.bytes);
+
+    buf_reset(&in->text);
+    otlp_value_text(&in->text, any_value);
+    return as_utf8(a, arena_str(a, buf_view(&in->text)));
 }
 
-/* The order of equal names is that of the message. */
-static int by_name(const void *a, const void *b)
-{
-    const struct label *x = a, *y = b;
-    int order = str_cmp(x->name, y->name);
-    return order ? order : x->name.p < y->name.p ? -1 : x->name.p > y->name.p;
-}
+/* Attributes as pairs of text, in the order of the message. Keys are not translated yet. */
+struct attributes {
+    struct label *v;
+    size_t n, capacity;
+};
 
-/* The attributes that stand in field `number`, in their order; false: too many, or too large. */
-static bool read_attributes(struct taking *t, struct str message, uint32_t number, struct label **v, size_t *n)
+static bool read_attribute(struct ingest *in, struct arena *a, struct str encoded,
+                           struct label *out)
 {
-    struct pb_reader pb;
-    struct str one;
-    size_t count = 0;
-    pb_reader_init(&pb, message);
-    for (; pb_next_bytes(&pb, number, &one); count++)
-        if (one.n > REMOTE_LABEL_BYTES_MAX)
-            return in_batch_problem(&t->in, 400, "attribute too large: %zu bytes, the limit is %zu", one.n, REMOTE_LABEL_BYTES_MAX);
-    if (pb.failed)
-        return damaged(t);
-    if (count > LABEL_SET_MAX)
-        return in_batch_problem(&t->in, 400, "more than %d attributes", LABEL_SET_MAX);
-    if (!in_batch_spend(&t->in, (count + 1) * COST_ITEM))
-        return false;
-    *v = arena_alloc_array(t->arena, count, sizeof **v);
-    *n = 0;
-    pb_reader_init(&pb, message);
-    while (pb_next_bytes(&pb, number, &one))
-        (*v)[(*n)++] = attribute_of(t, one);
+    if (encoded.n > REMOTE_LABEL_BYTES_MAX)
+        return reject(in, "attribute too large: %zu bytes, the limit is %zu", encoded.n,
+                      REMOTE_LABEL_BYTES_MAX);
+
+    struct str key = STR_EMPTY, value = STR_EMPTY;
+    struct pb_reader reader;
+    pb_reader_init(&reader, encoded);
+    for (struct pb_field f; pb_next(&reader, &f);)
+        if (f.type == PB_LEN && f.number <= 2)
+            *(f.number == 1 ? &key : &value) = f.bytes;
+    if (reader.failed)
+        return reject_encoding(in);
+
+    *out = (struct label){ as_utf8(a, key), attribute_value(in, a, value) };
     return true;
 }
 
-static const struct label *attribute(const struct label *v, size_t n, struct str name)
+static bool read_attributes(struct ingest *in, struct arena *a, struct str encoded, uint32_t number,
+                            struct attributes *list)
 {
-    for (size_t i = 0; i < n; i++)
-        if (str_eq(v[i].name, name))
-            return &v[i];
-    return NULL;
+    struct pb_reader reader;
+    *list = (struct attributes){ 0 };
+    pb_reader_init(&reader, encoded);
+
+    for (struct str pair; pb_next_bytes(&reader, number, &pair); list->n++) {
+        if (list->n == ATTRIBUTES_MAX)
+            return reject(in, "more than %d attributes", ATTRIBUTES_MAX);
+        ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
+        if (!read_attribute(in, a, pair, &list->v[list->n]))
+            return false;
+
+        /* Text that is used in place costs no more than the request itself. */
+        size_t bytes = list->v[list->n].name.n + list->v[list->n].value.n;
+        if (bytes > pair.n && !in_batch_spend(&in->batch, bytes))
+            return false;
+    }
+    return !reader.failed || reject_encoding(in);
 }
 
-static bool label_name(struct taking *t, struct str name, struct str *out)
+static bool label_name(struct ingest *in, struct arena *a, struct str key, struct str *name)
 {
-    struct buf b = { 0 };
-    struct err err = { 0 };
-    bool ok = otlp_label_name(&b, t->c, name, &err);
-    *out = arena_str_take(t->arena, &b);
-    return ok || wrong(t, &err);
+    struct err err;
+    buf_reset(&in->text);
+    if (!otlp_label_name(&in->text, in->config, key, &err))
+        return reject(in, "%s", err.text);
+
+    *name = str_eq(buf_view(&in->text), key) ? key : arena_str(a, buf_view(&in->text));
+    return true;
 }
 
-/* Attributes, which are sorted for it, as labels. Those that become equal are put together. */
-static bool add_attributes(struct taking *t, struct label_set *s, struct label *v, size_t n, bool (*skip)(struct taking *, struct str))
+/* Sorts attributes by key and keeps equal keys in their order. They are usually sorted already. */
+static void sort_attributes(struct attributes *list)
 {
-    mem_sort(v, n, sizeof *v, by_name);
-    for (size_t i = 0; i < n; i++) {
-        struct str name, value = v[i].value;
-        if (skip(t, v[i].name))
+    for (size_t i = 1; i < list->n; i++) {
+        const struct label moving = list->v[i];
+        if (str_cmp(list->v[i - 1].name, moving.name) <= 0)
             continue;
-        if (!otlp_escapes(t->c->translation)) {
-            if (value.n)
-                label_set_insert(s, s->n, v[i].name, value);
+
+        size_t low = 0, high = i - 1;
+        while (low < high) {
+            size_t middle = (low + high) / 2;
+            if (str_cmp(list->v[middle].name, moving.name) <= 0)
+                low = middle + 1;
+            else
+                high = middle;
+        }
+        memmove(&list->v[low + 1], &list->v[low], (i - low) * sizeof moving);
+        list->v[low] = moving;
+    }
+}
+
+/* Makes attributes the labels of the current series (layer 2). If escaping gives several keys the
+ * same name, their values are joined with semicolons in the order of the keys. Without escaping, a
+ * repeated key stays repeated, and begin_series() rejects it. */
+static bool set_labels(struct ingest *in, struct attributes *list)
+{
+    struct arena *a = &in->batch.scratch;
+    sort_attributes(list);
+    in->labels.n = 0;
+
+    for (size_t i = 0; i < list->n; i++) {
+        struct str name = STR_EMPTY, value = list->v[i].value;
+        if (!label_name(in, a, list->v[i].name, &name))
+            return false;
+
+        /* Escaping seldom changes the order, so most labels belong at the end. */
+        size_t n = in->labels.n;
+        if (n == 0 || !otlp_escapes(in->config->translation) ||
+            str_cmp(in->labels.v[n - 1].name, name) < 0) {
+            if (value.n > 0)
+                label_set_insert(&in->labels, n, name, value);
             continue;
         }
-        if (!label_name(t, v[i].name, &name))
-            return false;
-        struct str before = label_set_get(s, name);
-        if (!in_batch_spend(&t->in, before.n))
-            return false;
-        label_set_put(s, name, before.n ? arena_printf(t->arena, "%.*s;%.*s", STR_ARG(before), STR_ARG(value)) : value);
+
+        const struct str parts[] = { label_set_get(&in->labels, name), STR(";"), value };
+        if (parts[0].n > 0) {
+            if (!in_batch_spend(&in->batch, parts[0].n + value.n))
+                return false;
+            value = arena_concat(a, parts, ARRAY_LEN(parts));
+        }
+        label_set_put(&in->labels, name, value);
     }
     return true;
 }
 
-static bool is_name(struct taking *t, struct str attribute_name)
+static struct labels current_labels(const struct ingest *in)
 {
-    (void)t;
-    return str_eq(attribute_name, STR("__name__"));
+    return (struct labels){ in->labels.v, in->labels.n };
 }
 
-/* What job and instance are made of. */
-static bool names_service(struct str name)
+static void add_type_and_unit(struct ingest *in)
 {
-    return str_eq(name, STR("service.namespace")) || str_eq(name, STR("service.name")) || str_eq(name, STR("service.instance.id"));
-}
-
-static bool is_identity(struct taking *t, struct str name)
-{
-    return !t->c->keep_identifying_resource_attributes && names_service(name);
-}
-
-/* What all series of the resource have. */
-static void add_common(struct taking *t, struct label_set *s)
-{
-    if (t->job.n)
-        label_set_put(s, STR("job"), t->job);
-    if (t->instance.n)
-        label_set_put(s, STR("instance"), t->instance);
+    if (!in->settings->type_and_unit)
+        return;
+    if (in->metadata.type != SERIES_UNKNOWN)
+        label_set_put(&in->labels, STR("__type__"), series_type_text(in->metadata.type));
+    if (in->metadata.unit.n > 0)
+        label_set_put(&in->labels, STR("__unit__"), in->metadata.unit);
 }
 
 /* ---- series ---- */
 
-static bool ready(struct taking *t, struct label_set *s, struct labels *out)
+/* Names the current series after the metric and a suffix, and checks its labels. */
+static bool begin_series(struct ingest *in, struct str suffix)
 {
-    *out = (struct labels){ s->v, s->n };
-    if (!in_batch_spend_labels(&t->in, *out))
-        return false;
-    if (s->n == LABEL_SET_MAX)
-        return in_batch_problem(&t->in, 400, "more than %d labels in one series", LABEL_SET_MAX);
-    for (size_t i = 1; i < s->n; i++)
-        if (str_eq(s->v[i].name, s->v[i - 1].name))
-            return in_batch_problem(&t->in, 400, "label name \"%.*s\" is not unique: invalid sample", STR_ARG(s->v[i].name));
-    return series_labels_valid(*out) || in_batch_problem(&t->in, 400, "invalid metric name or labels");
+    const struct str parts[] = { in->name, suffix };
+    struct str name = suffix.n > 0 ? arena_concat(&in->batch.scratch, parts, 2) : in->name;
+    label_set_put(&in->labels, STR("__name__"), name);
+    in->ref = 0;
+
+    if (name.n == 0)
+        return reject(in, "invalid metric name or labels");
+    if (in->labels.n == LABEL_SET_MAX)
+        return reject(in, "more than %d labels in one series", LABEL_SET_MAX);
+    for (size_t i = 1; i < in->labels.n && !otlp_escapes(in->config->translation); i++)
+        if (str_eq(in->labels.v[i - 1].name, in->labels.v[i].name))
+            return reject(in, "label name %s is not unique: invalid sample",
+                          go_quoted(in->labels.v[i].name).text);
+    return in_batch_spend_labels(&in->batch, current_labels(in));
 }
 
-/* What follows a sample. One series of a family tells what it means. */
-static bool appended(struct taking *t, enum append_status status, series_ref ref, struct labels series, const struct exemplar *v, size_t n)
+/* Handles the result of an append to the current series. The first series of a metric that the
+ * storage accepts gets the metadata. */
+static bool finish_append(struct ingest *in, enum append_status status)
 {
-    if (status != APPEND_OK)
-        return refused(t, status, series);
-    if (!t->described)
-        append_metadata(t->in.appender, ref, &t->metadata);
-    t->described = true;
-    for (size_t i = 0; i < n; i++) {
-        if (!in_batch_spend_exemplar(&t->in, series))
-            return false;
-        t->in.written[WRITE_EXEMPLARS] += append_exemplar(t->in.appender, ref, &v[i]) == APPEND_OK;
+    if (status != APPEND_OK) {
+        in->ref = 0;
+        return in_batch_refused(&in->batch, status, current_labels(in)) &&
+               status == APPEND_SERIES_CAPPED;
     }
+    if (!in->described)
+        (void)append_metadata(in->batch.appender, in->ref, &in->metadata);
+    in->described = true;
     return true;
 }
 
-static bool append(struct taking *t, struct label_set *s, const struct point *p, double v, const struct exemplar *exemplars, size_t n)
+static bool append_value(struct ingest *in, double value)
 {
-    struct labels ls;
-    series_ref ref = 0;
-    if (!ready(t, s, &ls))
-        return false;
-    enum append_status status = in_batch_sample(&t->in, &ref, &ls, p->start, p->t, p->no_value ? stale_nan() : v);
-    return appended(t, status, ref, ls, exemplars, n);
+    const struct labels labels = current_labels(in);
+    return finish_append(in, in_batch_sample(&in->batch, &in->ref, &labels, in->start_ms,
+                                             in->time_ms, in->stale ? stale_nan() : value));
 }
 
-static bool append_native(struct taking *t, const struct point *p, struct int_histogram *h, const struct exemplar *exemplars, size_t n)
+static bool store_float(struct ingest *in, struct str suffix, double value)
 {
-    struct labels ls;
-    series_ref ref = 0;
-    struct histogram_message m = { .t = p->t, .start = p->start, .h = *h };
-    if (p->no_value)
-        m.h = (struct int_histogram){ .schema = h->schema, .sum = stale_nan(), .custom_values = h->custom_values,
-                                      .custom_values_count = h->custom_values_count };
-    if (!ready(t, &t->all, &ls))
-        return false;
-    enum append_status status = in_batch_histogram(&t->in, &ref, &ls, &m);
-    return appended(t, status, ref, ls, exemplars, n);
+    return begin_series(in, suffix) && append_value(in, value);
 }
 
-/* The series of a point whose name has an ending, and perhaps a label more. */
-static struct label_set *variant(struct taking *t, const char *ending, struct str name, struct str value)
+/* Sets the label le or quantile. */
+static void set_number_label(struct ingest *in, struct str name, double value)
 {
-    label_set_copy(&t->one, &t->all);
-    label_set_put(&t->one, STR("__name__"), arena_printf(t->arena, "%.*s%s", STR_ARG(t->name), ending));
-    if (name.n)
-        label_set_put(&t->one, name, value);
-    return &t->one;
-}
-
-static struct str number_text(struct taking *t, double v)
-{
-    struct buf b = { 0 };
-    num_write_f64(&b, v, 'f', -1);
-    return arena_str_take(t->arena, &b);
+    buf_reset(&in->text);
+    num_write_f64(&in->text, value, 'f', -1);
+    label_set_put(&in->labels, name, arena_str(&in->batch.scratch, buf_view(&in->text)));
 }
 
 /* ---- exemplars ---- */
 
-static struct str hex_text(struct taking *t, struct str id)
+/* Adds a trace or span ID in hexadecimal. An ID that consists of zeros means that there is none. */
+static void add_id_label(struct arena *a, struct attributes *list, struct str name, struct str id)
 {
-    struct buf b = { 0 };
-    bool empty = true;
-    for (size_t i = 0; i < id.n; i++)
-        empty = empty && id.p[i] == 0;
-    if (!empty)
-        hex_encode(id, &b);
-    return arena_str_take(t->arena, &b);
-}
+    size_t zeros = 0;
+    while (zeros < id.n && id.p[zeros] == 0)
+        zeros++;
+    if (zeros == id.n)
+        return;
 
-static bool read_exemplar(struct taking *t, struct str message, struct exemplar *e)
-{
-    struct label *v, ids[2];
-    size_t n, ids_count = 0, runes = 0;
-    struct pb_reader pb;
-    struct pb_field f;
-    if (!read_attributes(t, message, 7, &v, &n))
-        return false;
-    *e = (struct exemplar){ .has_t = true };
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 2)
-            e->t = (int64_t)(f.value / 1000000);
-        else if (f.number == 3)
-            e->value = pb_f64(&f);
-        else if (f.number == 6)
-            e->value = (double)pb_i64(&f);
-        else if ((f.number == 4 || f.number == 5) && f.type == PB_LEN && ids_count < 2)
-            ids[ids_count++] = (struct label){ f.number == 4 ? STR("span_id") : STR("trace_id"), hex_text(t, f.bytes) };
+    char *hex = arena_alloc_array(a, id.n, 2);
+    for (size_t i = 0; i < id.n; i++) {
+        hex[2 * i] = "0123456789abcdef"[(unsigned char)id.p[i] >> 4];
+        hex[2 * i + 1] = "0123456789abcdef"[id.p[i] & 15];
     }
-    for (size_t i = 0; i < ids_count; i++)
-        runes += ids[i].value.n ? ids[i].name.n + ids[i].value.n : 0;
-    for (size_t i = 0; i < n; i++)
-        runes += utf8_count(v[i].name) + utf8_count(v[i].value);
-    n = runes <= EXEMPLAR_RUNES ? n : 0;
-    struct label *all = arena_alloc_array(t->arena, n + ids_count, sizeof *all);
-    memcpy(all, v, n * sizeof *all);
-    memcpy(all + n, ids, ids_count * sizeof *all);
-    e->labels = labels_normalize(all, n + ids_count);
-    return true;
+    ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = (struct label){ name, str_of(hex, 2 * id.n) };
 }
 
-static bool read_exemplars(struct taking *t, const struct point *p, struct exemplar **out, size_t *n)
+/* The labels of an exemplar are its IDs, and its attributes if all of them fit the length limit. */
+static bool read_exemplar(struct ingest *in, struct str encoded, struct exemplar *out)
 {
-    const uint32_t number = kinds[t->kind].exemplars;
-    struct pb_reader pb;
-    struct str one;
-    size_t capacity = *n = 0;
-    *out = ARENA_NEW(t->arena, struct exemplar);
-    pb_reader_init(&pb, p->message);
-    while (number && *n < EXEMPLARS_MAX && pb_next_bytes(&pb, number, &one)) {
-        ARENA_RESERVE(t->arena, *out, capacity, *n + 1);
-        if (!read_exemplar(t, one, &(*out)[(*n)++]))
+    struct arena *a = &in->batch.scratch;
+    struct message m;
+    struct attributes list;
+    if (!decode(in, encoded, &exemplar_schema, &m) ||
+        !read_attributes(in, a, encoded, EXEMPLAR_ATTRIBUTES, &list))
+        return false;
+
+    size_t attributes_count = list.n, runes = 0;
+    add_id_label(a, &list, STR("trace_id"), m.slots[SLOT_TRACE_ID].bytes);
+    add_id_label(a, &list, STR("span_id"), m.slots[SLOT_SPAN_ID].bytes);
+    for (size_t i = 0; i < list.n; i++)
+        runes += utf8_count(list.v[i].name) + utf8_count(list.v[i].value);
+
+    *out = (struct exemplar){
+        .value = number_value(&m),
+        .t = milliseconds(&m, SLOT_TIME),
+        .has_t = true,
+    };
+    size_t first = runes > EXEMPLAR_RUNES_MAX ? attributes_count : 0;
+    if (first < list.n)
+        out->labels = labels_normalize(list.v + first, list.n - first);
+    return in_batch_spend(&in->batch, list.n * COST_LABEL);
+}
+
+static bool read_exemplars(struct ingest *in, struct str point, uint32_t number)
+{
+    struct pb_reader reader;
+    size_t capacity = 0;
+    pb_reader_init(&reader, point);
+
+    struct str encoded;
+    while (in->exemplars_count < EXEMPLARS_MAX && pb_next_bytes(&reader, number, &encoded)) {
+        ARENA_RESERVE(&in->batch.scratch, in->exemplars, capacity, in->exemplars_count + 1);
+        if (!read_exemplar(in, encoded, &in->exemplars[in->exemplars_count++]))
             return false;
     }
     return true;
 }
 
-/* ---- lists of numbers ---- */
-
-struct numbers { /* 64 bits each, as the message has them */
-    uint64_t *v;
-    size_t n;
-};
-
-/* Field `number`, packed or not; `fixed`: eight bytes each, else varints. */
-static bool read_numbers(struct taking *t, struct str message, uint32_t number, bool fixed, struct numbers *out)
+/* Stores the pending exemplars with the current series, up to the first one above `bound`. An
+ * exemplar that the storage rejects is dropped silently. */
+static bool store_exemplars(struct ingest *in, double bound)
 {
-    for (int pass = 0; pass < 2; pass++) {
-        struct pb_reader pb;
-        struct pb_field f;
-        bool failed = false;
-        out->n = 0;
-        pb_reader_init(&pb, message);
-        while (pb_next(&pb, &f)) {
-            if (f.number != number)
-                continue;
-            if (f.type != PB_LEN) {
-                if (pass)
-                    out->v[out->n] = f.value;
-                out->n++;
-                continue;
-            }
-            for (uint64_t v = 0; fixed ? f.bytes.n >= 8 : pb_packed_varint(&f.bytes, &v, &failed); out->n++) {
-                v = fixed ? get_le64(f.bytes.p) : v;
-                f.bytes = fixed ? str_from(f.bytes, 8) : f.bytes;
-                if (pass)
-                    out->v[out->n] = v;
-            }
-        }
-        if (pb.failed || failed)
-            return damaged(t);
-        if (out->n > REMOTE_BUCKETS_MAX)
-            return in_batch_problem(&t->in, 400, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
-        if (pass == 0)
-            out->v = arena_alloc_array(t->arena, out->n, sizeof *out->v);
+    for (; in->exemplars_count > 0 && !(in->exemplars->value > bound); in->exemplars_count--) {
+        const struct exemplar *e = in->exemplars++;
+        if (!in_batch_spend_exemplar(&in->batch, current_labels(in)))
+            return false;
+        if (in->ref && append_exemplar(in->batch.appender, in->ref, e) == APPEND_OK)
+            in->batch.written[WRITE_EXEMPLARS]++;
     }
     return true;
 }
 
 /* ---- data points ---- */
 
-static bool take_number(struct taking *t, const struct point *p)
+static bool store_number(struct ingest *in, const struct message *point)
 {
-    struct exemplar *exemplars;
-    size_t n;
-    label_set_put(&t->all, STR("__name__"), t->name);
-    return read_exemplars(t, p, &exemplars, &n) && append(t, &t->all, p, p->value, exemplars, n);
+    return store_float(in, STR_EMPTY, number_value(point)) && store_exemplars(in, HUGE_VAL);
 }
 
-static bool take_classic(struct taking *t, const struct point *p, const struct numbers *counts, const struct numbers *bounds)
+/* Completes a native histogram that has its buckets already, and stores it. */
+static bool store_native(struct ingest *in, const struct message *point, struct int_histogram h)
 {
-    struct exemplar *exemplars;
-    size_t n, next = 0;
-    uint64_t sum = 0;
-    if (!read_exemplars(t, p, &exemplars, &n) ||
-        (p->has_sum && !append(t, variant(t, "_sum", STR_EMPTY, STR_EMPTY), p, p->sum, NULL, 0)) ||
-        !append(t, variant(t, "_count", STR_EMPTY, STR_EMPTY), p, (double)p->count, NULL, 0))
-        return false;
-    for (size_t i = 0; i < bounds->n && i < counts->n; i++) {
-        double bound = f64_from_bits(bounds->v[i]);
-        size_t from = next;
-        sum += counts->v[i];
-        while (next < n && !(exemplars[next].value > bound))
-            next++;
-        if (!append(t, variant(t, "_bucket", STR("le"), number_text(t, bound)), p, (double)sum, exemplars + from, next - from))
-            return false;
+    h.hint = in->delta ? RESET_GAUGE : RESET_UNKNOWN;
+    h.count = pb_u64(&point->slots[SLOT_COUNT]);
+    h.sum = pb_f64(&point->slots[SLOT_SUM]);
+    if (in->stale) {
+        h.sum = stale_nan();
+        h.count = h.zero_count = 0;
+        h.zero_threshold = 0;
+        h.positive = h.negative = (struct int_side){ 0 };
     }
-    return append(t, variant(t, "_bucket", STR("le"), STR("+Inf")), p, (double)p->count, exemplars + next, n - next);
+    if (!begin_series(in, STR_EMPTY))
+        return false;
+
+    const struct labels labels = current_labels(in);
+    struct histogram_message sample = { .t = in->time_ms, .start = in->start_ms, .h = h };
+    return finish_append(in, in_batch_histogram(&in->batch, &in->ref, &labels, &sample)) &&
+           store_exemplars(in, HUGE_VAL);
 }
 
-static enum counter_reset_hint hint_of(const struct taking *t)
+static bool store_bucket(struct ingest *in, double bound, uint64_t cumulative_count)
 {
-    return t->delta ? RESET_GAUGE : RESET_UNKNOWN;
+    set_number_label(in, STR("le"), bound);
+    return store_float(in, STR("_bucket"), (double)cumulative_count) && store_exemplars(in, bound);
 }
 
-static bool take_histogram(struct taking *t, const struct point *p)
+static bool store_sum(struct ingest *in, const struct message *point)
 {
+    return store_float(in, STR("_sum"), pb_f64(&point->slots[SLOT_SUM]));
+}
+
+static bool store_count(struct ingest *in, const struct message *point)
+{
+    return store_float(in, STR("_count"), (double)pb_u64(&point->slots[SLOT_COUNT]));
+}
+
+/* Stores a histogram with explicit bounds, as a native histogram or as classic series. */
+static bool store_histogram(struct ingest *in, const struct message *point)
+{
+    struct arena *a = &in->batch.scratch;
     struct numbers counts, bounds;
-    struct exemplar *exemplars;
-    size_t n, empty = 0;
-    if (!read_numbers(t, p->message, 6, true, &counts) || !read_numbers(t, p->message, 7, true, &bounds))
+    if (!read_numbers(in, point->encoded, HISTOGRAM_COUNTS, PB_I64, &counts) ||
+        !read_numbers(in, point->encoded, HISTOGRAM_BOUNDS, PB_I64, &bounds))
         return false;
-    if (!t->c->convert_histograms_to_nhcb)
-        return take_classic(t, p, &counts, &bounds);
-    while (empty < counts.n && counts.v[empty] == 0)
-        empty++;
-    double *custom = arena_alloc_array(t->arena, bounds.n, sizeof *custom);
-    memcpy(custom, bounds.v, bounds.n * sizeof *custom);
-    struct int_histogram h = { .hint = hint_of(t), .schema = HISTOGRAM_SCHEMA_CUSTOM, .count = p->count, .sum = p->sum,
-                               .custom_values = custom, .custom_values_count = bounds.n };
-    h.positive = otlp_buckets(t->arena, counts.v + empty, counts.n - empty, (int32_t)empty, 0, false);
-    label_set_put(&t->all, STR("__name__"), t->name);
-    return read_exemplars(t, p, &exemplars, &n) && append_native(t, p, &h, exemplars, n);
+
+    if (in->config->convert_histograms_to_nhcb) {
+        double *values = arena_alloc_array(a, bounds.n, sizeof *values);
+        for (size_t i = 0; i < bounds.n; i++)
+            values[i] = f64_from_bits(bounds.v[i]);
+        const struct int_histogram h = {
+            .schema = HISTOGRAM_SCHEMA_CUSTOM,
+            .positive = otlp_buckets(a, counts.v, counts.n, 0, 0, false),
+            .custom_values = bounds.n > 0 ? values : NULL,
+            .custom_values_count = bounds.n,
+        };
+        return store_native(in, point, h);
+    }
+
+    bool ok =
+        (point->slots[SLOT_SUM].number == 0 || store_sum(in, point)) && store_count(in, point);
+    uint64_t cumulative = 0;
+    for (size_t i = 0; ok && i < bounds.n && i < counts.n; i++) {
+        cumulative += counts.v[i];
+        ok = store_bucket(in, f64_from_bits(bounds.v[i]), cumulative);
+    }
+    return ok && store_bucket(in, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
 }
 
-static bool take_side(struct taking *t, struct str side, int32_t down, struct int_side *out)
+static bool read_side(struct ingest *in, struct str encoded, int32_t down, struct int_side *side)
 {
+    struct message m;
     struct numbers counts;
-    struct pb_reader pb;
-    struct pb_field f;
-    int32_t offset = 0;
-    pb_reader_init(&pb, side);
-    while (pb_next(&pb, &f))
-        offset = f.number == 1 && f.type == PB_VARINT ? (int32_t)pb_s64(&f) : offset;
-    if (!read_numbers(t, side, 2, false, &counts))
+    if (!decode(in, encoded, &buckets_schema, &m) ||
+        !read_numbers(in, encoded, BUCKETS_COUNTS, PB_VARINT, &counts))
         return false;
-    *out = otlp_buckets(t->arena, counts.v, counts.n, offset, down, true);
+
+    int32_t offset = (int32_t)pb_s64(&m.slots[SLOT_OFFSET]);
+    *side = otlp_buckets(&in->batch.scratch, counts.v, counts.n, offset, down, true);
     return true;
 }
 
-static bool take_exponential(struct taking *t, const struct point *p)
+/* The scale of OTLP is the schema of Prometheus. Finer scales than it supports are reduced. */
+static bool store_exponential(struct ingest *in, const struct message *point)
 {
-    struct int_histogram h = { .hint = hint_of(t), .count = p->count, .sum = p->sum, .zero_threshold = ZERO_THRESHOLD };
-    struct str positive = STR_EMPTY, negative = STR_EMPTY;
-    struct exemplar *exemplars;
-    struct pb_reader pb;
-    struct pb_field f;
-    size_t n;
-    pb_reader_init(&pb, p->message);
-    while (pb_next(&pb, &f)) {
-        h.schema = f.number == 6 && f.type == PB_VARINT ? (int32_t)pb_s64(&f) : h.schema;
-        h.zero_count = f.number == 7 ? f.value : h.zero_count;
-        positive = f.number == 8 ? f.bytes : positive;
-        negative = f.number == 9 ? f.bytes : negative;
-    }
-    if (h.schema < HISTOGRAM_SCHEMA_MIN)
-        return in_batch_problem(&t->in, 400, "cannot convert exponential to native histogram. Scale must be >= %d, was %d",
-                                HISTOGRAM_SCHEMA_MIN, h.schema);
-    int32_t down = h.schema > HISTOGRAM_SCHEMA_MAX ? h.schema - HISTOGRAM_SCHEMA_MAX : 0;
-    h.schema -= down;
-    label_set_put(&t->all, STR("__name__"), t->name);
-    return take_side(t, positive, down, &h.positive) && take_side(t, negative, down, &h.negative) &&
-           read_exemplars(t, p, &exemplars, &n) && append_native(t, p, &h, exemplars, n);
+    int32_t scale = (int32_t)pb_s64(&point->slots[SLOT_SCALE]);
+    if (scale < HISTOGRAM_SCHEMA_MIN)
+        return reject(in,
+                      "cannot convert exponential to native histogram. Scale must be >= %d, was %d",
+                      HISTOGRAM_SCHEMA_MIN, scale);
+
+    struct int_histogram h = {
+        .schema = scale < HISTOGRAM_SCHEMA_MAX ? scale : HISTOGRAM_SCHEMA_MAX,
+        .zero_threshold = ZERO_THRESHOLD,
+        .zero_count = pb_u64(&point->slots[SLOT_ZERO_COUNT]),
+    };
+    return read_side(in, point->slots[SLOT_POSITIVE].bytes, scale - h.schema, &h.positive) &&
+           read_side(in, point->slots[SLOT_NEGATIVE].bytes, scale - h.schema, &h.negative) &&
+           store_native(in, point, h);
 }
 
-static bool take_summary(struct taking *t, const struct point *p)
+static bool store_quantile(struct ingest *in, struct str encoded)
 {
-    struct pb_reader pb;
-    struct pb_field f[3];
-    struct str one;
-    if (!append(t, variant(t, "_sum", STR_EMPTY, STR_EMPTY), p, p->sum, NULL, 0) ||
-        !append(t, variant(t, "_count", STR_EMPTY, STR_EMPTY), p, (double)p->count, NULL, 0))
+    struct message m;
+    if (!decode(in, encoded, &quantile_schema, &m))
         return false;
-    pb_reader_init(&pb, p->message);
-    while (pb_next_bytes(&pb, 6, &one)) {
-        pb_last_fields(one, f, ARRAY_LEN(f));
-        if (!append(t, variant(t, "", STR("quantile"), number_text(t, pb_f64(&f[1]))), p, pb_f64(&f[2]), NULL, 0))
-            return false;
-    }
-    return true;
+    set_number_label(in, STR("quantile"), pb_f64(&m.slots[SLOT_QUANTILE]));
+    return store_float(in, STR_EMPTY, number_value(&m));
 }
 
-/* ---- metrics ---- */
-
-static bool point_labels(struct taking *t, const struct point *p)
+static bool store_summary(struct ingest *in, const struct message *point)
 {
-    struct label *v;
-    size_t n;
-    t->all.n = 0;
-    if (!read_attributes(t, p->message, kinds[t->kind].attributes, &v, &n) || !add_attributes(t, &t->all, v, n, is_name))
+    return store_sum(in, point) && store_count(in, point) &&
+           visit_each(in, point->encoded, SUMMARY_QUANTILES, store_quantile);
+}
+
+/* How each kind of metric is read and stored. */
+static const struct metric_format {
+    enum otlp_kind kind;
+    enum series_type type;
+    bool has_temporality;
+    const struct schema *point_schema;
+    uint32_t attributes_field, exemplars_field; /* 0 if exemplars are not stored */
+    bool (*store)(struct ingest *in, const struct message *point);
+} metric_formats[FIELD_NUMBERS] = {
+    [METRIC_AS_GAUGE] = { OTLP_GAUGE, SERIES_GAUGE, false, &number_schema, 7, 0, store_number },
+    [METRIC_AS_SUM] = { OTLP_SUM, SERIES_GAUGE, true, &number_schema, 7, 5, store_number },
+    [METRIC_AS_HISTOGRAM] = { OTLP_HISTOGRAM, SERIES_TYPE_HISTOGRAM, true, &histogram_schema, 9, 8,
+                              store_histogram },
+    [METRIC_AS_EXPONENTIAL] = { OTLP_EXPONENTIAL, SERIES_TYPE_HISTOGRAM, true, &exponential_schema,
+                                1, 11, store_exponential },
+    [METRIC_AS_SUMMARY] = { OTLP_SUMMARY, SERIES_SUMMARY, false, &summary_schema, 7, 0,
+                            store_summary },
+};
+
+static bool ingest_point(struct ingest *in, const struct metric_format *format, struct str encoded)
+{
+    struct message point;
+    struct attributes attributes;
+    arena_reset(&in->batch.scratch);
+    in->exemplars = NULL;
+    in->exemplars_count = 0;
+    if (!decode(in, encoded, format->point_schema, &point) ||
+        !read_attributes(in, &in->batch.scratch, encoded, format->attributes_field, &attributes) ||
+        !set_labels(in, &attributes) ||
+        (format->exemplars_field && !read_exemplars(in, encoded, format->exemplars_field)))
         return false;
-    label_set_merge(&t->all, &t->promoted, false);
-    add_common(t, &t->all);
-    label_set_merge(&t->all, &t->scope, true);
-    if (t->s->type_and_unit && t->metadata.type != SERIES_UNKNOWN)
-        label_set_put(&t->all, STR("__type__"), series_type_text(t->metadata.type));
-    if (t->s->type_and_unit && t->metadata.unit.n)
-        label_set_put(&t->all, STR("__unit__"), t->metadata.unit);
-    return true;
+
+    label_set_merge(&in->labels, &in->promoted, false);
+    label_set_merge(&in->labels, &in->identity, true);
+    label_set_merge(&in->labels, &in->scope, true);
+    add_type_and_unit(in);
+
+    in->start_ms = milliseconds(&point, SLOT_START);
+    in->time_ms = milliseconds(&point, SLOT_TIME);
+    in->stale = pb_u64(&point.slots[SLOT_FLAGS]) & FLAG_NO_RECORDED_VALUE;
+    in->first_ms = in->time_ms < in->first_ms ? in->time_ms : in->first_ms;
+    in->last_ms = in->time_ms > in->last_ms ? in->time_ms : in->last_ms;
+    return format->store(in, &point);
 }
 
-static bool take_point(struct taking *t, struct str message)
+/* ---- metrics, scopes and resources ---- */
+
+/* Sets the name and the metadata of the current metric. */
+static bool describe_metric(struct ingest *in, const struct message *metric, enum otlp_kind kind,
+                            enum series_type type)
 {
-    const struct kind *k = &kinds[t->kind];
-    bool is_number = t->kind <= OTLP_COUNTER;
-    struct point p = { .message = message };
-    struct pb_reader pb;
-    struct pb_field f;
-    uint64_t ns = 0;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 3 && f.type == PB_I64)
-            ns = f.value;
-        else if (f.number == 2 && f.type == PB_I64)
-            p.start = (int64_t)(f.value / 1000000);
-        else if (f.number == k->flags && f.type == PB_VARINT)
-            p.no_value = f.value & FLAG_NO_VALUE;
-        else if (f.number == 4 && f.type == PB_I64 && is_number)
-            p.value = pb_f64(&f);
-        else if (f.number == 6 && f.type == PB_I64 && is_number)
-            p.value = (double)pb_i64(&f);
-        else if (f.number == 4 && f.type == PB_I64)
-            p.count = f.value;
-        else if (f.number == 5 && f.type == PB_I64 && !is_number) {
-            p.sum = pb_f64(&f);
-            p.has_sum = true;
-        }
-    }
-    if (pb.failed)
-        return damaged(t);
-    t->first_ns = ns < t->first_ns ? ns : t->first_ns;
-    t->last_ns = ns > t->last_ns ? ns : t->last_ns;
-    p.t = (int64_t)(ns / 1000000);
-    return point_labels(t, &p) && (is_number                     ? take_number(t, &p)
-                                   : t->kind == OTLP_HISTOGRAM   ? take_histogram(t, &p)
-                                   : t->kind == OTLP_EXPONENTIAL ? take_exponential(t, &p)
-                                                                 : take_summary(t, &p));
+    struct arena *a = &in->resource_arena;
+    struct str name = metric->slots[SLOT_NAME].bytes, unit = metric->slots[SLOT_UNIT].bytes;
+    struct err err;
+
+    buf_reset(&in->text);
+    if (!otlp_metric_name(&in->text, in->config->translation, name, unit, kind, &err))
+        return reject(in, "%s", err.text);
+    in->name = as_utf8(a, arena_str(a, buf_view(&in->text)));
+
+    buf_reset(&in->text);
+    otlp_unit_name(&in->text, unit);
+    in->metadata = (struct series_metadata){
+        .type = type,
+        .unit = arena_str(a, buf_view(&in->text)),
+        .help = as_utf8(a, metric->slots[SLOT_TEXT].bytes),
+    };
+    in->described = false;
+    return in_batch_spend(&in->batch, COST_LABEL + in->name.n + in->metadata.help.n);
 }
 
-/* There may be none: senders name instruments that have recorded nothing. */
-static bool take_points(struct taking *t, struct str data)
+static bool ingest_metric(struct ingest *in, struct str encoded)
 {
-    struct pb_reader pb;
-    struct str point;
-    pb_reader_init(&pb, data);
-    while (pb_next_bytes(&pb, 1, &point)) {
-        struct arena *kept = t->arena; /* what a point needs goes with it */
-        arena_reset(&t->in.scratch);
-        t->arena = &t->in.scratch;
-        bool ok = take_point(t, point);
-        t->arena = kept;
-        if (!ok)
-            return false;
-    }
-    return !pb.failed || damaged(t);
-}
-
-/* What kind it is, from the field that its data stand in; false: none that is known. */
-static bool kind_of(struct taking *t, const struct pb_field *data, uint64_t *temporality)
-{
-    struct pb_reader pb;
-    struct pb_field f;
-    bool monotonic = false;
-    size_t i = 0;
-    while (i < ARRAY_LEN(kinds) && kinds[i].field != data->number)
-        i++;
-    if (i == ARRAY_LEN(kinds) || data->type != PB_LEN)
+    struct message metric, data;
+    if (!decode(in, encoded, &metric_schema, &metric) ||
+        !decode(in, metric.slots[SLOT_BODY].bytes, &data_schema, &data))
         return false;
-    t->kind = (enum otlp_kind)i;
-    *temporality = i == OTLP_GAUGE || i == OTLP_SUMMARY ? TEMPORALITY_CUMULATIVE : 0;
-    pb_reader_init(&pb, data->bytes);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 2 && f.type == PB_VARINT && *temporality != TEMPORALITY_CUMULATIVE)
-            *temporality = f.value;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            monotonic = f.value;
-    }
-    if (i == OTLP_SUM && monotonic)
-        t->kind = OTLP_COUNTER;
-    return true;
+
+    struct str name = metric.slots[SLOT_NAME].bytes;
+    const struct metric_format *format = &metric_formats[metric.slots[SLOT_BODY].number];
+    if (!format->store)
+        return reject(in,
+                      "could not get aggregation temporality for %.*s as it has unsupported metric "
+                      "type Empty",
+                      STR_ARG(name));
+
+    uint64_t temporality =
+        format->has_temporality ? pb_u64(&data.slots[SLOT_TEMPORALITY]) : TEMPORALITY_CUMULATIVE;
+    in->delta = temporality == TEMPORALITY_DELTA;
+    if (temporality != TEMPORALITY_CUMULATIVE && !(in->delta && in->settings->delta))
+        return reject(in, "invalid temporality and type combination for metric %s",
+                      go_quoted(name).text);
+
+    /* Prometheus has no type for deltas. */
+    bool counter = format->kind == OTLP_SUM && pb_bool(&data.slots[SLOT_MONOTONIC]);
+    enum series_type type = in->delta ? SERIES_UNKNOWN : counter ? SERIES_COUNTER : format->type;
+    bool ok = describe_metric(in, &metric, counter ? OTLP_COUNTER : format->kind, type);
+
+    struct pb_reader points;
+    pb_reader_init(&points, data.encoded);
+    for (struct str point; ok && pb_next_bytes(&points, DATA_POINTS, &point);)
+        ok = ingest_point(in, format, point);
+    return ok;
 }
 
-static bool name_metric(struct taking *t, struct str name, struct str unit, struct str help)
+/* Sets the otel_scope_* labels from a ScopeMetrics message. A scope without a name has none. */
+static bool read_scope_labels(struct ingest *in, const struct message *group)
 {
-    struct buf b = { 0 };
-    struct err err = { 0 };
-    bool ok = otlp_metric_name(&b, t->c->translation, name, unit, t->kind, &err);
-    t->name = valid_text(t, arena_str(t->arena, buf_view(&b)));
-    buf_reset(&b);
-    otlp_unit_name(&b, unit);
-    t->metadata = (struct series_metadata){ t->delta ? SERIES_UNKNOWN : kinds[t->kind].type, arena_str(t->arena, buf_view(&b)), help };
-    t->described = false;
-    buf_deinit(&b);
-    return ok || wrong(t, &err);
-}
-
-static bool take_metric(struct taking *t, struct str message)
-{
-    struct str name = STR_EMPTY, unit = STR_EMPTY, help = STR_EMPTY;
-    struct pb_reader pb;
-    struct pb_field f, data = { 0 };
-    uint64_t temporality;
-    pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        name = f.number == 1 ? f.bytes : name;
-        help = f.number == 2 ? f.bytes : help;
-        unit = f.number == 3 ? f.bytes : unit;
-        data = f.number >= 5 && f.number <= 11 ? f : data;
-    }
-    if (pb.failed)
-        return damaged(t);
-    if (!kind_of(t, &data, &temporality))
-        return in_batch_problem(&t->in, 400, "could not get aggregation temporality for %.*s as it has unsupported metric type Empty",
-                                STR_ARG(name));
-    t->delta = temporality == TEMPORALITY_DELTA;
-    if (temporality != TEMPORALITY_CUMULATIVE && !(t->delta && t->s->delta))
-        return in_batch_problem(&t->in, 400, "invalid temporality and type combination for metric \"%.*s\"", STR_ARG(name));
-    return name_metric(t, name, unit, valid_text(t, help)) && take_points(t, data.bytes);
-}
-
-/* ---- scopes ---- */
-
-static bool take_scope_labels(struct taking *t, struct str scope, struct str schema)
-{
-    struct pb_field f[3];
-    struct str made;
-    struct label *v;
-    size_t n;
-    pb_last_fields(scope, f, ARRAY_LEN(f));
-    const struct str name = f[1].bytes, version = f[2].bytes;
-    t->scope.n = 0;
-    if (!t->c->promote_scope_metadata || name.n == 0)
+    struct arena *a = &in->resource_arena;
+    struct message scope;
+    struct attributes attributes;
+    if (!decode(in, group->slots[SLOT_BODY].bytes, &scope_schema, &scope))
+        return false;
+    if (scope.slots[SLOT_NAME].bytes.n == 0)
         return true;
-    if (!read_attributes(t, scope, 3, &v, &n))
+    if (!read_attributes(in, a, scope.encoded, SCOPE_ATTRIBUTES, &attributes) ||
+        !in_batch_spend(&in->batch, attributes.n * COST_ITEM))
         return false;
-    for (size_t i = 0; i < n; i++) {
-        if (!label_name(t, arena_printf(t->arena, "otel_scope_%.*s", STR_ARG(v[i].name)), &made))
+
+    for (size_t i = 0; i < attributes.n; i++) {
+        const struct str parts[] = { STR("otel_scope_"), attributes.v[i].name };
+        struct str name = STR_EMPTY;
+        if (!label_name(in, a, arena_concat(a, parts, ARRAY_LEN(parts)), &name))
             return false;
-        label_set_put(&t->scope, made, v[i].value);
+        label_set_put(&in->scope, name, attributes.v[i].value);
     }
-    label_set_put(&t->scope, STR("otel_scope_name"), valid_text(t, name));
-    label_set_put(&t->scope, STR("otel_scope_version"), valid_text(t, version));
-    label_set_put(&t->scope, STR("otel_scope_schema_url"), valid_text(t, schema));
+
+    label_set_put(&in->scope, STR("otel_scope_name"), as_utf8(a, scope.slots[SLOT_NAME].bytes));
+    label_set_put(&in->scope, STR("otel_scope_version"), as_utf8(a, scope.slots[SLOT_TEXT].bytes));
+    label_set_put(&in->scope, STR("otel_scope_schema_url"),
+                  as_utf8(a, group->slots[SLOT_TEXT].bytes));
     return true;
 }
 
-static bool take_scope(struct taking *t, struct str message)
+static bool ingest_scope(struct ingest *in, struct str encoded)
 {
-    struct pb_reader pb;
-    struct pb_field f[4];
-    struct str metric;
-    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
-        return damaged(t);
-    if (!take_scope_labels(t, f[1].bytes, f[3].bytes))
-        return false;
-    pb_reader_init(&pb, message);
-    while (pb_next_bytes(&pb, 2, &metric))
-        if (!take_metric(t, metric))
+    struct message group;
+    in->scope.n = 0;
+    return decode(in, encoded, &group_schema, &group) &&
+           (!in->config->promote_scope_metadata || read_scope_labels(in, &group)) &&
+           visit_each(in, encoded, SCOPE_METRICS, ingest_metric);
+}
+
+/* The resource attributes that identify a service. */
+enum { SERVICE_NAMESPACE, SERVICE_NAME, SERVICE_INSTANCE, SERVICE_KEYS };
+static const struct str service_keys[SERVICE_KEYS] = {
+    STR_INIT("service.namespace"),
+    STR_INIT("service.name"),
+    STR_INIT("service.instance.id"),
+};
+
+/* Derives job and instance, and the promoted labels, from the attributes of a resource. */
+static bool read_resource_labels(struct ingest *in, const struct attributes *attributes)
+{
+    const struct otlp_config *c = in->config;
+    struct arena *a = &in->resource_arena;
+    const struct str *service[SERVICE_KEYS] = { 0 };
+    in->promoted.n = in->identity.n = 0;
+
+    for (size_t i = 0; i < attributes->n; i++) {
+        const struct label *attribute = &attributes->v[i];
+        size_t key = str_index(service_keys, SERVICE_KEYS, attribute->name);
+        if (key < SERVICE_KEYS && !service[key])
+            service[key] = &attribute->value;
+
+        struct str name = STR_EMPTY;
+        if (c->promote_all_resource_attributes
+                ? str_list_has(&c->ignore_resource_attributes, attribute->name)
+                : !str_list_has(&c->promote_resource_attributes, attribute->name))
+            continue;
+        if (!label_name(in, a, attribute->name, &name))
             return false;
+        label_set_put(&in->promoted, name, attribute->value);
+    }
+
+    if (service[SERVICE_NAME] && service[SERVICE_NAMESPACE]) {
+        const struct str parts[] = { *service[SERVICE_NAMESPACE], STR("/"),
+                                     *service[SERVICE_NAME] };
+        label_set_put(&in->identity, STR("job"), arena_concat(a, parts, ARRAY_LEN(parts)));
+    } else if (service[SERVICE_NAME]) {
+        label_set_put(&in->identity, STR("job"), *service[SERVICE_NAME]);
+    }
+    if (service[SERVICE_INSTANCE])
+        label_set_put(&in->identity, STR("instance"), *service[SERVICE_INSTANCE]);
     return true;
 }
 
-/* ---- resources ---- */
-
-static bool is_promoted(const struct otlp_config *c, struct str name)
+/* Appends samples of 1 to the current series over the time range of the resource. They are half a
+ * lookback interval apart, so that a query finds one at any time. A request often repeats a
+ * resource, and a sample that it has produced already is skipped. */
+static bool append_info_samples(struct ingest *in)
 {
-    const struct str_list *l = c->promote_all_resource_attributes ? &c->ignore_resource_attributes : &c->promote_resource_attributes;
-    for (size_t i = 0; i < l->n; i++)
-        if (str_eq(l->v[i], name))
-            return !c->promote_all_resource_attributes;
-    return c->promote_all_resource_attributes;
-}
+    int64_t lookback_ms = in->settings->lookback_ms;
+    int64_t step_ms = (lookback_ms > 0 ? lookback_ms : LOOKBACK_DEFAULT_MS) / 2;
+    int64_t least_step_ms = (in->last_ms - in->first_ms - 1) / INFO_INTERVALS_MAX + 1;
+    step_ms = step_ms > least_step_ms ? step_ms : least_step_ms;
 
-static bool take_resource_labels(struct taking *t, const struct label *v, size_t n)
-{
-    const struct label *service = attribute(v, n, STR("service.name")), *space = attribute(v, n, STR("service.namespace")),
-                       *instance = attribute(v, n, STR("service.instance.id"));
-    struct str name;
-    t->job = !service ? STR_EMPTY
-             : space  ? arena_printf(t->arena, "%.*s/%.*s", STR_ARG(space->value), STR_ARG(service->value))
-                      : service->value;
-    t->instance = instance ? instance->value : STR_EMPTY;
-    t->promoted.n = 0;
-    for (size_t i = 0; i < n; i++)
-        if (is_promoted(t->c, v[i].name)) {
-            if (!label_name(t, v[i].name, &name))
-                return false;
-            label_set_put(&t->promoted, name, v[i].value);
-        }
+    uint64_t key[2] = { labels_nflog_hash(current_labels(in)) };
+    const struct str key_bytes = str_of((const char *)key, sizeof key);
+    in->start_ms = 0;
+    in->stale = false;
+
+    for (int64_t t = in->first_ms; t < in->last_ms + step_ms; t += step_ms) {
+        in->time_ms = t < in->last_ms ? t : in->last_ms;
+        key[1] = (uint64_t)in->time_ms;
+        if (!in_batch_spend(&in->batch, COST_ITEM))
+            return false;
+        if (map_get(&in->info_samples, key_bytes))
+            continue;
+        map_put(&in->info_samples, arena_str(in->arena, key_bytes), in);
+        if (!append_value(in, 1))
+            return false;
+    }
     return true;
 }
 
-/* Once for each time, however many resources of a request are the same. */
-static bool append_info(struct taking *t, struct labels ls, uint64_t hash, int64_t at)
+/* Stores the attributes of a resource as the series target_info. Nothing is stored if the resource
+ * has only identifying attributes, or has no job or instance by which queries could join it. */
+static bool store_target_info(struct ingest *in, struct attributes *attributes)
 {
-    series_ref ref = 0;
-    if (!in_batch_spend_labels(&t->in, ls))
-        return false;
-    if (map64_put(&t->infos, hash ^ ((uint64_t)at * 0x9e3779b97f4a7c15u), t))
+    size_t descriptive = 0, kept = 0;
+    for (size_t i = 0; i < attributes->n; i++) {
+        bool identifying = str_among(service_keys, SERVICE_KEYS, attributes->v[i].name);
+        descriptive += !identifying;
+        if (!identifying || in->config->keep_identifying_resource_attributes)
+            attributes->v[kept++] = attributes->v[i];
+    }
+    attributes->n = kept;
+    if (descriptive == 0)
         return true;
-    enum append_status status = in_batch_sample(&t->in, &ref, &ls, 0, at, 1);
-    return appended(t, status, ref, ls, NULL, 0);
+
+    in->name = STR("target_info");
+    in->metadata = (struct series_metadata){ SERIES_GAUGE, STR_EMPTY, STR("Target metadata") };
+    in->described = false;
+    if (!set_labels(in, attributes))
+        return false;
+    label_set_merge(&in->labels, &in->identity, true);
+
+    if (label_set_get(&in->labels, STR("job")).n == 0 &&
+        label_set_get(&in->labels, STR("instance")).n == 0)
+        return true;
+    return begin_series(in, STR_EMPTY) && append_info_samples(in);
 }
 
-/* target_info has what is not in job and instance, from the first to the last point, so often that a query always finds it. */
-static bool add_target_info(struct taking *t, struct label *v, size_t n)
+static bool ingest_resource(struct ingest *in, struct str encoded)
 {
-    size_t more = n;
-    for (size_t i = 0; i < n; i++)
-        more -= names_service(v[i].name);
-    if (more == 0)
-        return true;
-    struct labels ls;
-    t->one.n = 0;
-    if (!add_attributes(t, &t->one, v, n, is_identity))
+    struct message group;
+    struct attributes attributes;
+    arena_reset(&in->resource_arena);
+    in->first_ms = INT64_MAX;
+    in->last_ms = INT64_MIN;
+
+    if (!decode(in, encoded, &group_schema, &group) ||
+        !read_attributes(in, &in->resource_arena, group.slots[SLOT_BODY].bytes, RESOURCE_ATTRIBUTES,
+                         &attributes) ||
+        !read_resource_labels(in, &attributes) ||
+        !visit_each(in, encoded, RESOURCE_SCOPES, ingest_scope))
         return false;
-    add_common(t, &t->one);
-    label_set_put(&t->one, STR("__name__"), STR("target_info"));
-    if (label_set_get(&t->one, STR("job")).n + label_set_get(&t->one, STR("instance")).n == 0)
-        return true;
-    if (!ready(t, &t->one, &ls))
-        return false;
-    uint64_t hash = labels_fingerprint(ls), step = (uint64_t)(t->s->lookback_ms ? t->s->lookback_ms : LOOKBACK_MS) * 500000;
-    if ((t->last_ns - t->first_ns) / INFOS_MAX > step)
-        step = (t->last_ns - t->first_ns) / INFOS_MAX;
-    t->metadata = (struct series_metadata){ SERIES_GAUGE, STR_EMPTY, STR("Target metadata") };
-    t->described = false;
-    for (uint64_t at = t->first_ns; at < t->last_ns; at += step)
-        if (!append_info(t, ls, hash, (int64_t)(at / 1000000)))
-            return false;
-    return append_info(t, ls, hash, (int64_t)(t->last_ns / 1000000));
+
+    bool has_points = in->first_ms <= in->last_ms;
+    return !has_points || store_target_info(in, &attributes);
 }
 
-static bool take_resource(struct taking *t, struct str message)
+void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
+                         struct str message, wall_ms now, struct write_answer *out)
 {
-    struct str scope;
-    struct label *v;
-    size_t n;
-    struct pb_reader pb;
-    struct pb_field f[2];
-    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
-        return damaged(t);
-    t->first_ns = UINT64_MAX;
-    t->last_ns = 0;
-    if (!read_attributes(t, f[1].bytes, 1, &v, &n) || !take_resource_labels(t, v, n))
-        return false;
-    pb_reader_init(&pb, message);
-    while (pb_next_bytes(&pb, 2, &scope))
-        if (!take_scope(t, scope))
-            return false;
-    return t->first_ns == UINT64_MAX || add_target_info(t, v, n);
-}
-
-void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a, struct str message, wall_ms now,
-                         struct write_answer *out)
-{
-    struct taking t = { .s = s, .c = s->config, .arena = a };
-    struct label_set *sets[] = { &t.promoted, &t.scope, &t.all, &t.one };
-    struct pb_reader pb;
-    struct str resource;
-    if (!in_batch_begin(&t.in, receiver_options_of(r), now, false, a, out))
+    struct ingest in = { .settings = s, .config = s->config, .arena = a };
+    if (!in_batch_begin(&in.batch, receiver_options_of(r), now, false, a, out))
         return;
+
+    /* The sets are not cleared, so that a small request touches little of their memory. */
+    struct label_set *const sets[] = { &in.promoted, &in.identity, &in.scope, &in.labels };
+    struct label *space = mem_realloc_array(NULL, ARRAY_LEN(sets) * LABEL_SET_MAX, sizeof *space);
     for (size_t i = 0; i < ARRAY_LEN(sets); i++)
-        sets[i]->v = arena_alloc_array(a, LABEL_SET_MAX, sizeof(struct label));
-    pb_reader_init(&pb, message);
-    bool whole = true;
-    while (whole && pb_next_bytes(&pb, 1, &resource))
-        whole = take_resource(&t, resource);
-    t.in.partial = pb.failed ? damaged(&t) : whole;
-    in_batch_end(&t.in, a, out);
-    map64_deinit(&t.infos);
+        sets[i]->v = space + i * LABEL_SET_MAX;
+    arena_init(&in.resource_arena, ARENA_NO_LIMIT);
+
+    if (!visit_each(&in, message, REQUEST_RESOURCES, ingest_resource))
+        in.batch.partial = false;
+    in_batch_end(&in.batch, a, out);
     receiver_count(r, out);
+
+    arena_deinit(&in.resource_arena);
+    mem_free(space);
+    map_deinit(&in.info_samples);
+    buf_deinit(&in.text);
 }

@@ -1,52 +1,41 @@
-/* Empty buckets cost nothing where there are more than two of them in a row: a new span begins behind them. */
+/* Converts the dense bucket arrays of OTLP to the sparse layout of native histograms.
+ *
+ * Only buckets with observations are considered. Each is mapped to its index at the target
+ * resolution and then added to the last bucket of the output, appended to the last span, or made
+ * the start of a new span. */
 #include "remote/receive/otlp_int.h"
 
-#define GAP_FILLED 2
+/* Up to this many empty buckets are stored, because they take less space than a new span. */
+#define GAP_FILLED_MAX 2
 
-struct layout {
-    struct histogram_span *spans;
-    int64_t *deltas;
-    size_t spans_count, deltas_count;
-    int64_t last;
-};
-
-static void add(struct layout *l, int64_t count)
+struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset,
+                             int32_t down, bool exponential)
 {
-    l->spans[l->spans_count - 1].length++;
-    l->deltas[l->deltas_count++] = (int64_t)((uint64_t)count - (uint64_t)l->last);
-    l->last = count;
-}
+    /* Every span but the last is followed by a gap, which bounds the number of spans. */
+    struct histogram_span *spans =
+        arena_alloc_array(a, n / (GAP_FILLED_MAX + 2) + 1, sizeof *spans);
+    uint64_t *buckets = arena_alloc_array(a, n, sizeof *buckets);
+    size_t spans_count = 0, buckets_count = 0;
+    int64_t end = 0; /* the index behind the last bucket of the output */
 
-static void skip(struct layout *l, int64_t gap)
-{
-    if (gap > GAP_FILLED)
-        l->spans[l->spans_count++] = (struct histogram_span){ (int32_t)gap, 0 };
-    for (; gap > 0 && gap <= GAP_FILLED; gap--)
-        add(l, 0);
-}
-
-struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset, int32_t down, bool exponential)
-{
-    struct layout l = { 0 };
-    if (n == 0)
-        return (struct int_side){ 0 };
-    down = down > 31 ? 31 : down;
-    l.spans = arena_alloc_array(a, n + 1, sizeof *l.spans);
-    l.deltas = arena_alloc_array(a, (GAP_FILLED + 1) * n, sizeof *l.deltas);
-    int64_t at = ((int64_t)offset >> down) + 1, count = 0;
-    l.spans[l.spans_count++].offset = exponential ? (int32_t)at : offset;
     for (size_t i = 0; i < n; i++) {
-        int64_t next = (((int64_t)i + offset) >> down) + 1;
-        if (next == at || count == 0) { /* one that is empty so far is merged with what follows: then a gap is before it */
-            count = (int64_t)((next == at ? (uint64_t)count : 0) + counts[i]);
+        if (counts[i] == 0)
             continue;
+        int64_t index = ((offset + (int64_t)i) >> (down < 63 ? down : 63)) + exponential;
+
+        if (spans_count == 0 || index - end > GAP_FILLED_MAX) {
+            spans[spans_count++].offset = (int32_t)(index - end);
+            end = index;
         }
-        skip(&l, next - at - 1);
-        add(&l, count);
-        count = (int64_t)counts[i];
-        at = next;
+        uint32_t added = (uint32_t)(index + 1 - end);
+        spans[spans_count - 1].length += added;
+        buckets_count += added;
+        buckets[buckets_count - 1] += counts[i];
+        end = index + 1;
     }
-    skip(&l, (((int64_t)n + offset - 1) >> down) + 1 - at);
-    add(&l, count);
-    return (struct int_side){ l.spans, l.spans_count, l.deltas, l.deltas_count };
+
+    /* Counts become differences in place. A count that wraps is rejected by the storage. */
+    for (size_t i = buckets_count; i > 1; i--)
+        buckets[i - 1] -= buckets[i - 2];
+    return (struct int_side){ spans, spans_count, (int64_t *)buckets, buckets_count };
 }

@@ -1,5 +1,8 @@
-/* Parts of taking OTLP metrics (receive.h). Thread: any; pure.
- * Upstream: storage/remote/otlptranslator, github.com/prometheus/otlptranslator; opentelemetry-proto metrics.proto. */
+/* The parts of the OTLP metrics receiver (receive.h). The translation follows "Prometheus and
+ * OpenMetrics Compatibility" in the OpenTelemetry specification. Field numbers are those of
+ * metrics.proto in opentelemetry-proto.
+ *
+ * The functions keep no state and may be called on any thread. */
 #ifndef TOCSIN_REMOTE_RECEIVE_OTLP_INT_H
 #define TOCSIN_REMOTE_RECEIVE_OTLP_INT_H
 
@@ -11,12 +14,23 @@
 
 /* ---- otlp_names.c ---- */
 
+/* OTLP_COUNTER is a monotonic sum, and OTLP_SUM is any other sum. */
 enum otlp_kind { OTLP_GAUGE, OTLP_SUM, OTLP_COUNTER, OTLP_HISTOGRAM, OTLP_EXPONENTIAL, OTLP_SUMMARY };
-/* Appended; ERR_INVALID if nothing is left of the name. */
-MUST_CHECK bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name, struct str unit, enum otlp_kind kind,
-                                 struct err *err);
-MUST_CHECK bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str name, struct err *err);
-void otlp_unit_name(struct buf *out, struct str unit); /* "By/s": "bytes_per_second" */
+
+/* Appends the Prometheus name of a metric to out. `unit` is a UCUM code such as "By/s". Fails with
+ * ERR_INVALID if escaping leaves nothing, or nothing but underscores. */
+MUST_CHECK bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name,
+                                 struct str unit, enum otlp_kind kind, struct err *err);
+
+/* Appends the label name for an attribute key to out. Fails with ERR_INVALID if the key is empty,
+ * or if escaping leaves nothing but underscores. */
+MUST_CHECK bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str name,
+                                struct err *err);
+
+/* Appends a UCUM code as words, for metadata: "By/s" becomes "bytes_per_second". */
+void otlp_unit_name(struct buf *out, struct str unit);
+
+/* Returns whether a strategy restricts names to the legacy character set. */
 static inline bool otlp_escapes(enum otlp_translation how)
 {
     return how == OTLP_UNDERSCORE_WITH_SUFFIXES || how == OTLP_UNDERSCORE_WITHOUT_SUFFIXES;
@@ -33,7 +47,6 @@ struct str label_set_get(const struct label_set *s, struct str name); /* empty: 
 void label_set_put(struct label_set *s, struct str name, struct str value); /* replaces; an empty value removes */
 void label_set_insert(struct label_set *s, size_t at, struct str name, struct str value); /* whatever is there */
 void label_set_merge(struct label_set *s, const struct label_set *from, bool replace);
-void label_set_copy(struct label_set *s, const struct label_set *from);
 
 /* ---- otlp_value.c ---- */
 
@@ -42,8 +55,11 @@ void otlp_value_text(struct buf *out, struct str value);
 
 /* ---- otlp_buckets.c ---- */
 
-/* Dense counts as spans and deltas, in the arena. `down`: how often neighbours are merged. `exponential`: OTLP's bucket 0 is
- * Prometheus's 1. */
-struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset, int32_t down, bool exponential);
+/* Converts n consecutive bucket counts, of which the first has index `offset`, to spans and deltas
+ * in the arena. The resolution is halved `down` times, and down must not be negative. If
+ * `exponential` is set, the indexes are moved up by one, because OTLP numbers an exponential bucket
+ * by its lower bound and Prometheus by its upper bound. */
+struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset,
+                             int32_t down, bool exponential);
 
 #endif

@@ -54,9 +54,3 @@ void label_set_merge(struct label_set *s, const struct label_set *from, bool rep
         if (replace || label_set_get(s, from->v[i].name).n == 0)
             label_set_put(s, from->v[i].name, from->v[i].value);
 }
-
-void label_set_copy(struct label_set *s, const struct label_set *from)
-{
-    memcpy(s->v, from->v, from->n * sizeof *s->v);
-    s->n = from->n;
-}

@@ -1,281 +1,301 @@
-/* Names of OpenTelemetry as Prometheus has them. With suffixes a name is taken apart into words, to which unit and type are added
- * unless they are there. */
+/* Translates the names of OpenTelemetry metrics, attributes and units.
+ *
+ * A metric name consists of a stem and up to three suffixes: the unit, the "per" unit and the type,
+ * as in network_io_bytes_per_second_total. suffixes_of() derives them from the metric, and the
+ * translation strategy decides how they are combined with the stem. The results must be the same
+ * as in Prometheus, also for odd names, because queries refer to them. */
 #include "base/utf8.h"
 #include "remote/receive/otlp_int.h"
 
-#define WORDS_MAX 128 /* further ones stay in the last */
+/* ---- escaping ---- */
 
-struct unit {
-    struct str otlp, name;
-};
-static const struct unit units[] = {
-    { STR_INIT("d"), STR_INIT("days") },          { STR_INIT("h"), STR_INIT("hours") },         { STR_INIT("min"), STR_INIT("minutes") },
-    { STR_INIT("s"), STR_INIT("seconds") },       { STR_INIT("ms"), STR_INIT("milliseconds") }, { STR_INIT("us"), STR_INIT("microseconds") },
-    { STR_INIT("ns"), STR_INIT("nanoseconds") },  { STR_INIT("By"), STR_INIT("bytes") },        { STR_INIT("KiBy"), STR_INIT("kibibytes") },
-    { STR_INIT("MiBy"), STR_INIT("mebibytes") },  { STR_INIT("GiBy"), STR_INIT("gibibytes") },  { STR_INIT("TiBy"), STR_INIT("tibibytes") },
-    { STR_INIT("KBy"), STR_INIT("kilobytes") },   { STR_INIT("MBy"), STR_INIT("megabytes") },   { STR_INIT("GBy"), STR_INIT("gigabytes") },
-    { STR_INIT("TBy"), STR_INIT("terabytes") },   { STR_INIT("m"), STR_INIT("meters") },        { STR_INIT("V"), STR_INIT("volts") },
-    { STR_INIT("A"), STR_INIT("amperes") },       { STR_INIT("J"), STR_INIT("joules") },        { STR_INIT("W"), STR_INIT("watts") },
-    { STR_INIT("g"), STR_INIT("grams") },         { STR_INIT("Cel"), STR_INIT("celsius") },     { STR_INIT("Hz"), STR_INIT("hertz") },
-    { STR_INIT("1"), STR_INIT("") },              { STR_INIT("%"), STR_INIT("percent") },
-};
-static const struct unit per_units[] = {
-    { STR_INIT("s"), STR_INIT("second") }, { STR_INIT("m"), STR_INIT("minute") }, { STR_INIT("h"), STR_INIT("hour") },
-    { STR_INIT("d"), STR_INIT("day") },    { STR_INIT("w"), STR_INIT("week") },   { STR_INIT("mo"), STR_INIT("month") },
-    { STR_INIT("y"), STR_INIT("year") },
+/* Describes how escape() treats the characters that a name may not contain. */
+struct escaping {
+    bool colon_allowed, underscore_allowed;
+    bool collapse; /* a run of such characters becomes one underscore, not one for each */
 };
 
-static bool is_metric_char(char c)
+static bool is_allowed(char c, struct escaping rule)
 {
-    return ascii_is_alnum(c) || c == ':';
+    return ascii_is_alnum(c) || (c == ':' && rule.colon_allowed) ||
+           (c == '_' && rule.underscore_allowed);
 }
 
-static bool only_underscores(struct str s)
+/* Removes the characters that are not allowed from the start of text. */
+static struct str skip_disallowed(struct str text, struct escaping rule)
 {
-    return str_trim_set(s, STR("_")).n == 0;
+    size_t i = 0;
+    while (i < text.n && !is_allowed(text.p[i], rule))
+        i++;
+    return str_from(text, i);
 }
 
-/* ---- units ---- */
-
-static struct str translate(const struct unit *v, size_t n, struct str part)
+/* Removes the allowed characters from the start of *text and returns them. */
+static struct str cut_word(struct str *text, struct escaping rule)
 {
-    part = str_trim(part);
-    if (str_find_byte(part, '{') != STR_NPOS || str_find_byte(part, '}') != STR_NPOS)
-        return STR_EMPTY;
-    for (size_t i = 0; i < n; i++)
-        if (str_eq(v[i].otlp, part))
-            return v[i].name;
-    return part;
+    struct str word = str_of(text->p, 0);
+    while (word.n < text->n && is_allowed(text->p[word.n], rule))
+        word.n++;
+    *text = str_from(*text, word.n);
+    return word;
 }
 
-/* Unit and, after a slash, what it is per: "By", "per_second". */
-static void take_apart(struct str unit, struct str *whole, struct buf *per)
+static void escape(struct buf *out, struct str text, struct escaping rule)
 {
-    size_t slash = str_find_byte(unit, '/');
-    *whole = translate(units, ARRAY_LEN(units), slash == STR_NPOS ? unit : str_sub(unit, 0, slash));
-    struct str rest = slash == STR_NPOS ? STR_EMPTY : translate(per_units, ARRAY_LEN(per_units), str_from(unit, slash + 1));
-    if (rest.n)
-        buf_printf(per, "per_%.*s", STR_ARG(rest));
-}
+    buf_str(out, cut_word(&text, rule));
 
-/* Letters, digits and colons, with one underscore for whatever stands between them; none in front. */
-static void clean(struct buf *out, struct str s)
-{
-    for (size_t i = 0; i < s.n; i++) {
-        if (is_metric_char(s.p[i]))
-            buf_byte(out, s.p[i]);
-        else if (out->n && out->p[out->n - 1] != '_')
-            buf_byte(out, '_');
+    while (text.n > 0) {
+        struct str rest = skip_disallowed(text, rule);
+        buf_fill(out, '_', rule.collapse ? 1 : utf8_count(str_sub(text, 0, text.n - rest.n)));
+        buf_str(out, cut_word(&rest, rule));
+        text = rest;
     }
 }
 
-/* Both parts, cleaned, into buffers that are empty. */
-static void take_apart_clean(struct str unit, struct buf *whole, struct buf *per)
+static bool only_underscores(struct str text)
 {
-    struct buf as_given = { 0 };
-    struct str first;
-    take_apart(unit, &first, &as_given);
-    clean(whole, first);
-    clean(per, buf_view(&as_given));
-    buf_deinit(&as_given);
-}
-
-static struct str without_end(struct str s)
-{
-    return s.n && s.p[s.n - 1] == '_' ? str_sub(s, 0, s.n - 1) : s;
-}
-
-void otlp_unit_name(struct buf *out, struct str unit)
-{
-    struct buf whole = { 0 }, per = { 0 };
-    take_apart_clean(unit, &whole, &per);
-    buf_str(&whole, whole.n && per.n ? STR("_") : STR_EMPTY);
-    buf_str(&whole, buf_view(&per));
-    buf_str(out, without_end(buf_view(&whole)));
-    buf_deinit(&whole);
-    buf_deinit(&per);
-}
-
-/* ---- metrics, escaped ---- */
-
-struct words {
-    struct str v[WORDS_MAX + 4];
-    size_t n;
-};
-
-static void split(struct str name, struct words *w)
-{
-    size_t at = 0;
-    w->n = 0;
-    while (at < name.n) {
-        size_t from = at;
-        while (at < name.n && (is_metric_char(name.p[at]) || w->n == WORDS_MAX - 1))
-            at++;
-        if (at > from)
-            w->v[w->n++] = str_sub(name, from, at - from);
-        else
-            at++;
-    }
-}
-
-static void move_to_end(struct words *w, struct str word)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < w->n; i++)
-        if (!str_eq(w->v[i], word))
-            w->v[kept++] = w->v[i];
-    w->v[kept++] = word;
-    w->n = kept;
-}
-
-static void add_units(struct words *w, struct str whole, struct str per)
-{
-    if (str_among(w->v, w->n, whole))
-        whole = STR_EMPTY;
-    per = str_eq(per, STR("per_")) ? STR_EMPTY : without_end(per);
-    if (str_among(w->v, w->n, per))
-        per = STR_EMPTY;
-    if (per.n)
-        whole = without_end(whole);
-    if (whole.n)
-        w->v[w->n++] = whole;
-    if (per.n)
-        w->v[w->n++] = per;
-}
-
-static void escape_with_suffixes(struct buf *out, struct str name, struct str unit, enum otlp_kind kind)
-{
-    struct words w;
-    struct buf whole = { 0 }, per = { 0 };
-    split(name, &w);
-    take_apart_clean(unit, &whole, &per);
-    add_units(&w, buf_view(&whole), buf_view(&per));
-    if (kind == OTLP_COUNTER)
-        move_to_end(&w, STR("total"));
-    if (kind == OTLP_GAUGE && str_eq(unit, STR("1")))
-        move_to_end(&w, STR("ratio"));
-    for (size_t i = 0; i < w.n; i++) {
-        buf_str(out, i || ascii_is_digit(w.v[i].p[0]) ? STR("_") : STR_EMPTY);
-        buf_str(out, w.v[i]);
-    }
-    buf_deinit(&whole);
-    buf_deinit(&per);
-}
-
-/* Underscores stay; what else does not fit is one of them, and goes at both ends. */
-static void escape_plainly(struct buf *out, struct str name)
-{
-    bool gap = false, begun = false;
-    for (size_t i = 0; i < name.n; i++) {
-        bool fits = is_metric_char(name.p[i]) || name.p[i] == '_';
-        if (fits && (begun ? gap : ascii_is_digit(name.p[i])))
-            buf_byte(out, '_');
-        if (fits)
-            buf_byte(out, name.p[i]);
-        begun = begun || fits;
-        gap = !fits;
-    }
-}
-
-/* ---- metrics, as they are ---- */
-
-/* Without an ending and the character before it. */
-static struct str without_suffix(struct str name, struct str suffix)
-{
-    return str_ends(name, suffix) && name.n > suffix.n + 1 ? str_sub(name, 0, name.n - suffix.n - 1) : name;
-}
-
-static void add_suffixes(struct buf *out, struct str name, struct str unit, enum otlp_kind kind)
-{
-    struct buf per = { 0 };
-    struct str whole;
-    bool ratio = kind == OTLP_GAUGE && str_eq(unit, STR("1"));
-    take_apart(unit, &whole, &per);
-    name = ratio ? without_suffix(name, STR("ratio")) : name;
-    name = kind == OTLP_COUNTER ? without_suffix(name, STR("total")) : name;
-    name = per.n ? without_suffix(name, buf_view(&per)) : name;
-    buf_str(out, name);
-    if (whole.n && !str_ends(name, whole))
-        buf_printf(out, "_%.*s", STR_ARG(whole));
-    if (per.n)
-        buf_printf(out, "_%.*s", STR_ARG(buf_view(&per)));
-    buf_str(out, kind == OTLP_COUNTER ? STR("_total") : STR_EMPTY);
-    buf_str(out, ratio ? STR("_ratio") : STR_EMPTY);
-    buf_deinit(&per);
-}
-
-bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name, struct str unit, enum otlp_kind kind, struct err *err)
-{
-    size_t from = out->n;
-    if (how == OTLP_NO_TRANSLATION)
-        buf_str(out, name);
-    else if (how == OTLP_UTF8_WITH_SUFFIXES)
-        add_suffixes(out, name, unit, kind);
-    else if (how == OTLP_UNDERSCORE_WITH_SUFFIXES)
-        escape_with_suffixes(out, name, unit, kind);
-    else
-        escape_plainly(out, name);
-    struct str made = str_from(buf_view(out), from);
-    if (!otlp_escapes(how))
-        return true;
-    if (made.n == 0)
-        return err_set(err, ERR_INVALID, "normalization for metric \"%.*s\" resulted in empty name", STR_ARG(name));
-    if (only_underscores(made) && !str_eq(made, name))
-        return err_set(err, ERR_INVALID, "normalization for metric \"%.*s\" resulted in invalid name \"%.*s\"", STR_ARG(name), STR_ARG(made));
-    return true;
-}
-
-/* ---- labels ---- */
-
-static void escape_label(struct buf *out, struct str name, bool keep_underscores)
-{
-    bool reserved = !keep_underscores && name.n >= 4 && str_starts(name, STR("__")) && str_ends(name, STR("__"));
-    bool after = false;
-    if (reserved) {
-        name = str_sub(name, 2, name.n - 4);
-        buf_c(out, "__");
-    }
-    while (name.n) {
-        size_t size;
-        utf8_decode(name, &size);
-        bool fits = ascii_is_alnum(name.p[0]);
-        if (fits)
-            buf_byte(out, name.p[0]);
-        else if (keep_underscores || !after)
-            buf_byte(out, '_');
-        after = !fits;
-        name = str_from(name, size);
-    }
-    if (reserved)
-        buf_c(out, "__");
-}
-
-/* What must not stand in front gets a "key" before it. */
-static struct str prefix_of(const struct otlp_config *c, struct str made)
-{
-    if (!otlp_escapes(c->translation))
-        return STR_EMPTY;
-    if (ascii_is_digit(made.p[0]))
-        return STR("key_");
-    bool one_underscore = str_starts(made, STR("_")) && !str_starts(made, STR("__"));
-    return c->label_name_underscore_sanitization && one_underscore ? STR("key") : STR_EMPTY;
+    size_t i = 0;
+    while (i < text.n && text.p[i] == '_')
+        i++;
+    return i == text.n;
 }
 
 bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str name, struct err *err)
 {
-    struct buf b = { 0 };
     if (name.n == 0)
         return err_set(err, ERR_INVALID, "label name is empty");
-    if (otlp_escapes(c->translation))
-        escape_label(&b, name, c->label_name_preserve_multiple_underscores);
-    else
-        buf_str(&b, name);
-    struct str prefix = prefix_of(c, buf_view(&b));
-    bool ok = prefix.n || !only_underscores(buf_view(&b)) ||
-              err_set(err, ERR_INVALID, "normalization for label name \"%.*s\" resulted in invalid name \"%.*s\"", STR_ARG(name),
-                      STR_ARG(buf_view(&b)));
-    buf_str(out, ok ? prefix : STR_EMPTY);
-    buf_str(out, ok ? buf_view(&b) : STR_EMPTY);
-    buf_deinit(&b);
+    if (!otlp_escapes(c->translation)) {
+        buf_str(out, name);
+        return true;
+    }
+
+    /* The double underscores around a reserved name such as __meta__ are never collapsed. */
+    bool preserve = c->label_name_preserve_multiple_underscores;
+    size_t start = out->n;
+    size_t frame = name.n >= 4 && str_starts(name, STR("__")) && str_ends(name, STR("__")) ? 2 : 0;
+    buf_fill(out, '_', frame);
+    escape(out, str_sub(name, frame, name.n - 2 * frame),
+           (struct escaping){ .underscore_allowed = preserve, .collapse = !preserve });
+    buf_fill(out, '_', frame);
+
+    struct str escaped = str_from(buf_view(out), start), prefix = STR_EMPTY;
+    if (ascii_is_digit(escaped.p[0]))
+        prefix = STR("key_");
+    else if (c->label_name_underscore_sanitization && escaped.p[0] == '_' &&
+             !str_starts(escaped, STR("__")))
+        prefix = STR("key");
+
+    if (prefix.n == 0 && only_underscores(escaped)) {
+        err_set(err, ERR_INVALID, "normalization for label name %s resulted in invalid name %s",
+                go_quoted(name).text, go_quoted(escaped).text);
+        buf_truncate(out, start);
+        return false;
+    }
+    if (prefix.n > 0) {
+        buf_str(out, prefix);
+        memmove(out->p + start + prefix.n, out->p + start, escaped.n);
+        memcpy(out->p + start, prefix.p, prefix.n);
+    }
+    return true;
+}
+
+/* ---- units ---- */
+
+enum unit_position { NUMERATOR, DENOMINATOR };
+
+/* The words for UCUM codes. A code without a word for its position is used as it is. */
+static const struct unit {
+    struct str code;
+    const char *words[2];
+} units[] = {
+    { STR_INIT("%"), { "percent" } },
+    { STR_INIT("1"), { "" } },
+    { STR_INIT("A"), { "amperes" } },
+    { STR_INIT("By"), { "bytes" } },
+    { STR_INIT("Cel"), { "celsius" } },
+    { STR_INIT("GBy"), { "gigabytes" } },
+    { STR_INIT("GiBy"), { "gibibytes" } },
+    { STR_INIT("Hz"), { "hertz" } },
+    { STR_INIT("J"), { "joules" } },
+    { STR_INIT("KBy"), { "kilobytes" } },
+    { STR_INIT("KiBy"), { "kibibytes" } },
+    { STR_INIT("MBy"), { "megabytes" } },
+    { STR_INIT("MiBy"), { "mebibytes" } },
+    { STR_INIT("TBy"), { "terabytes" } },
+    { STR_INIT("TiBy"), { "tibibytes" } }, /* Prometheus spells it this way */
+    { STR_INIT("V"), { "volts" } },
+    { STR_INIT("W"), { "watts" } },
+    { STR_INIT("d"), { "days", "day" } },
+    { STR_INIT("g"), { "grams" } },
+    { STR_INIT("h"), { "hours", "hour" } },
+    { STR_INIT("m"), { "meters", "minute" } },
+    { STR_INIT("min"), { "minutes" } },
+    { STR_INIT("mo"), { NULL, "month" } },
+    { STR_INIT("ms"), { "milliseconds" } },
+    { STR_INIT("ns"), { "nanoseconds" } },
+    { STR_INIT("s"), { "seconds", "second" } },
+    { STR_INIT("us"), { "microseconds" } },
+    { STR_INIT("w"), { NULL, "week" } },
+    { STR_INIT("y"), { NULL, "year" } },
+};
+
+/* Returns the word for one side of a unit. An annotation such as {request} has none. */
+static struct str unit_word(struct str code, enum unit_position position)
+{
+    code = utf8_trim(code);
+    if (str_find_byte(code, '{') != STR_NPOS || str_find_byte(code, '}') != STR_NPOS)
+        return STR_EMPTY;
+
+    for (size_t i = 0; i < ARRAY_LEN(units); i++)
+        if (units[i].words[position] && str_eq(units[i].code, code))
+            return str_c(units[i].words[position]);
+    return code;
+}
+
+/* Each member is empty if the metric has no such suffix. */
+struct suffixes {
+    struct str unit; /* "bytes" */
+    struct str per;  /* "second", without the "per_" */
+    struct str type; /* "total" or "ratio" */
+};
+
+static struct suffixes suffixes_of(struct str unit, enum otlp_kind kind)
+{
+    size_t slash = str_find_byte(unit, '/');
+    bool is_ratio = kind == OTLP_GAUGE && str_eq(unit, STR("1"));
+
+    return (struct suffixes){
+        .unit = unit_word(str_sub(unit, 0, slash), NUMERATOR),
+        .per = slash == STR_NPOS ? STR_EMPTY : unit_word(str_from(unit, slash + 1), DENOMINATOR),
+        .type = kind == OTLP_COUNTER ? STR("total")
+                : is_ratio           ? STR("ratio")
+                                     : STR_EMPTY,
+    };
+}
+
+/* In units, and in names that get suffixes, underscores separate words like any punctuation. */
+static const struct escaping word_rule = { .colon_allowed = true, .collapse = true };
+
+static void drop_last_underscore(struct buf *out, size_t start)
+{
+    if (out->n > start && out->p[out->n - 1] == '_')
+        buf_truncate(out, out->n - 1);
+}
+
+/* Appends "per_" and the escaped word, without an underscore at the end. */
+static void write_escaped_per(struct buf *out, struct str word)
+{
+    buf_c(out, "per_");
+    escape(out, skip_disallowed(word, word_rule), word_rule);
+    drop_last_underscore(out, 0);
+}
+
+void otlp_unit_name(struct buf *out, struct str unit)
+{
+    const struct suffixes s = suffixes_of(unit, OTLP_SUM);
+    size_t start = out->n;
+
+    escape(out, skip_disallowed(s.unit, word_rule), word_rule);
+    if (s.per.n == 0) {
+        drop_last_underscore(out, start);
+        return;
+    }
+    if (out->n > start)
+        buf_byte(out, '_');
+    write_escaped_per(out, s.per);
+}
+
+/* ---- metric names ---- */
+
+/* Removes a suffix from a name, together with the byte before it, whatever that byte is. */
+static struct str without_suffix(struct str name, struct str suffix)
+{
+    bool present = suffix.n > 0 && name.n > suffix.n + 1 && str_ends(name, suffix);
+    return present ? str_sub(name, 0, name.n - suffix.n - 1) : name;
+}
+
+/* Appends the name as it is, followed by those suffixes that it does not end with already. */
+static void write_unescaped(struct buf *out, struct str name, const struct suffixes *s)
+{
+    struct buf per = { 0 };
+    if (s->per.n > 0) {
+        buf_c(&per, "per_");
+        buf_str(&per, s->per);
+    }
+
+    struct str stem = without_suffix(without_suffix(name, s->type), buf_view(&per));
+    const struct str endings[] = { str_ends(stem, s->unit) ? STR_EMPTY : s->unit, buf_view(&per),
+                                   s->type };
+    buf_str(out, stem);
+    for (size_t i = 0; i < ARRAY_LEN(endings); i++) {
+        if (endings[i].n > 0) {
+            buf_byte(out, '_');
+            buf_str(out, endings[i]);
+        }
+    }
+    buf_deinit(&per);
+}
+
+/* Appends the words of the name and then the suffixes, each with an underscore in front. The type
+ * moves to the end from wherever it occurs. The unit is omitted if it is a word of the name. */
+static void write_words(struct buf *out, struct str name, struct escaping rule,
+                        const struct suffixes *s)
+{
+    bool has_per = skip_disallowed(s->per, word_rule).n > 0;
+    struct str unit = skip_disallowed(s->unit, word_rule);
+    bool needs_unit = unit.n > 0 && !str_eq(unit, s->type);
+
+    while ((name = skip_disallowed(name, rule)).n > 0) {
+        struct str word = cut_word(&name, rule);
+        needs_unit &= !str_eq(word, unit);
+        if (!str_eq(word, s->type)) {
+            buf_byte(out, '_');
+            buf_str(out, word);
+        }
+    }
+
+    if (needs_unit) {
+        buf_byte(out, '_');
+        escape(out, unit, word_rule);
+    }
+    if (has_per) {
+        drop_last_underscore(out, 0);
+        buf_byte(out, '_');
+        write_escaped_per(out, s->per);
+    }
+    if (s->type.n > 0) {
+        buf_byte(out, '_');
+        buf_str(out, s->type);
+    }
+}
+
+bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name, struct str unit,
+                      enum otlp_kind kind, struct err *err)
+{
+    bool with_suffixes = how == OTLP_UNDERSCORE_WITH_SUFFIXES || how == OTLP_UTF8_WITH_SUFFIXES;
+    const struct suffixes s = with_suffixes ? suffixes_of(unit, kind)
+                                            : (struct suffixes){ STR_EMPTY, STR_EMPTY, STR_EMPTY };
+    if (!otlp_escapes(how)) {
+        write_unescaped(out, name, &s);
+        return true;
+    }
+
+    /* The underscore in front of the first word stays only if that word starts with a digit. */
+    struct buf words = { 0 };
+    struct escaping rule = word_rule;
+    rule.underscore_allowed = !with_suffixes;
+    write_words(&words, name, rule, &s);
+    struct str result =
+        str_from(buf_view(&words), words.n > 1 && ascii_is_digit(words.p[1]) ? 0 : 1);
+    buf_str(out, result);
+
+    bool ok = true;
+    if (result.n == 0)
+        ok = err_set(err, ERR_INVALID, "normalization for metric %s resulted in empty name",
+                     go_quoted(name).text);
+    else if (only_underscores(result) && !str_eq(result, name))
+        ok = err_set(err, ERR_INVALID, "normalization for metric %s resulted in invalid name %s",
+                     go_quoted(name).text, go_quoted(result).text);
+    buf_deinit(&words);
     return ok;
 }

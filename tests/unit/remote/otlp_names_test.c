@@ -76,6 +76,10 @@ static void buckets_of_a_finer_scale_are_merged_and_long_gaps_are_no_buckets(voi
     assert_int_equal(s.deltas_count, 2);
     assert_int_equal(s.deltas[0], 1);
     assert_int_equal(s.deltas[1], 4);
+    s = otlp_buckets(&a, (const uint64_t[]){ 1, 0, 0, 0, 2, 3 }, 6, 0, 1, true); /* 1, 0 and 5 */
+    assert_int_equal(s.deltas_count, 3);
+    assert_int_equal(s.deltas[1], -1);
+    assert_int_equal(s.deltas[2], 5);
     arena_deinit(&a);
 }
 
