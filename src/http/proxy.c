@@ -1,143 +1,126 @@
-/* Proxies by environment and by no_proxy: golang.org/x/net/http/httpproxy.
+/* Proxy selection.
  *
- * Host names that are not ASCII are compared as they are written; Go compares their punycode. */
+ * The destination of a request and each entry of no_proxy are parsed into the same structure, an
+ * endpoint. The list is short and is parsed again for every request, without allocating. */
 #include "http/proxy.h"
 
 #include "http/ip.h"
 
-static struct str env(const char *const *environ_, struct str name)
+struct endpoint {
+    struct str host;
+    struct str port; /* empty if none is given */
+    struct ip ip;    /* ip.n is 0 if host is a name */
+};
+
+static struct endpoint endpoint_of(struct str host, struct str port)
 {
-    for (size_t i = 0; environ_ && environ_[i]; i++) {
-        struct str entry = str_c(environ_[i]);
-        if (entry.n > name.n && entry.p[name.n] == '=' && str_starts(entry, name))
-            return str_from(entry, name.n + 1);
-    }
-    return STR_EMPTY;
+    struct endpoint e = { .host = str_trim(host), .port = port };
+    if (!ip_parse(e.host, &e.ip))
+        e.ip.n = 0;
+    return e;
 }
 
-static struct str env_any(const char *const *environ_, struct str upper, struct str lower)
+/* Parses "host" or "host:port". */
+static struct endpoint endpoint_parse(struct str text)
 {
-    struct str v = env(environ_, upper);
-    return v.n ? v : env(environ_, lower);
-}
-
-void http_proxy_rules_from_environ(struct http_proxy_rules *r, const char *const *environ_)
-{
-    *r = (struct http_proxy_rules){
-        .http_proxy = env_any(environ_, STR("HTTP_PROXY"), STR("http_proxy")),
-        .https_proxy = env_any(environ_, STR("HTTPS_PROXY"), STR("https_proxy")),
-        .no_proxy = env_any(environ_, STR("NO_PROXY"), STR("no_proxy")),
-        .cgi = env(environ_, STR("REQUEST_METHOD")).n > 0,
-    };
-}
-
-static bool ends_nocase(struct str s, struct str suffix)
-{
-    return s.n >= suffix.n && str_eq_nocase(str_from(s, s.n - suffix.n), suffix);
-}
-
-/* One entry against a host that is a name. */
-static bool domain_matches(struct str entry, struct str entry_port, struct str host, struct str port)
-{
-    if (str_starts(entry, STR("*.")))
-        entry = str_from(entry, 1);
-    bool matches;
-    if (entry.n && entry.p[0] == '.')
-        matches = ends_nocase(host, entry);
-    else
-        matches = str_eq_nocase(host, entry) ||
-                  (host.n > entry.n && host.p[host.n - entry.n - 1] == '.' && ends_nocase(host, entry));
-    return matches && (entry_port.n == 0 || str_eq(entry_port, port));
-}
-
-static bool entry_matches(struct str entry, struct str host, struct str port, const struct ip *ip)
-{
-    struct ip_prefix prefix;
-    struct str name = entry, entry_port = STR_EMPTY;
+    struct str host, port;
     const char *why;
-    if (str_eq(entry, STR("*")))
-        return true;
-    if (ip_prefix_parse(entry, &prefix)) {
-        if (!ip)
-            return false;
-        struct ip unmapped = ip_unmap(ip);
-        return ip_prefix_contains(&prefix, &unmapped) || ip_prefix_contains(&prefix, ip);
-    }
-    if (!host_port_split(entry, &name, &entry_port, &why)) {
-        name = entry;
-        entry_port = STR_EMPTY;
-    }
-    if (name.n == 0)
+    return host_port_split(text, &host, &port, &why) ? endpoint_of(host, port)
+                                                     : endpoint_of(text, STR_EMPTY);
+}
+
+/* Returns whether a domain pattern of no_proxy includes a host name. */
+static bool domain_includes(struct str domain, struct str name)
+{
+    if (str_starts(domain, STR("*.")))
+        domain = str_from(domain, 1);
+    if (domain.n == 0 || domain.n > name.n)
         return false;
-    struct ip entry_ip;
-    if (ip_parse(name, &entry_ip)) {
-        if (!ip)
-            return false;
-        struct ip a = ip_unmap(&entry_ip), b = ip_unmap(ip);
-        return ip_eq(&a, &b) && (entry_port.n == 0 || str_eq(entry_port, port));
+
+    size_t at = name.n - domain.n;
+    bool at_label_start = at == 0 || domain.p[0] == '.' || name.p[at - 1] == '.';
+    return at_label_start && str_eq_nocase(str_from(name, at), domain);
+}
+
+static bool is_exempt(const struct endpoint *target, struct str no_proxy)
+{
+    const struct ip address = ip_unmap(&target->ip);
+    if (address.n ? ip_is_loopback(&address) : str_eq(target->host, STR("localhost")))
+        return true;
+
+    bool exempt = false;
+    for (struct str item; !exempt && str_split(&no_proxy, ',', &item);) {
+        item = str_trim(item);
+        const struct endpoint entry = endpoint_parse(item);
+        const struct ip entry_address = ip_unmap(&entry.ip);
+        struct ip_prefix network;
+
+        if (ip_prefix_parse(item, &network))
+            exempt = ip_prefix_contains(&network, network.ip.n == 4 ? &address : &target->ip);
+        else if (entry.port.n && !str_eq(entry.port, target->port))
+            continue;
+        else if (address.n)
+            exempt = ip_eq(&entry_address, &address);
+        else
+            exempt = domain_includes(entry.host, target->host);
+        exempt |= str_eq(item, STR("*"));
     }
-    return !ip && domain_matches(name, entry_port, host, port);
+    return exempt;
 }
 
 bool http_proxy_wanted(struct str no_proxy, struct str host_port)
 {
-    struct str host, port, rest = no_proxy, entry;
-    const char *why;
-    struct ip ip;
-    if (host_port.n == 0)
-        return true;
-    if (!host_port_split(host_port, &host, &port, &why) || str_eq(host, STR("localhost")))
-        return false;
-    bool is_ip = ip_parse(host, &ip);
-    if (is_ip && ip_is_loopback(&ip))
-        return false;
-    host = str_trim(host);
-    while (str_split(&rest, ',', &entry)) {
-        entry = str_trim(entry);
-        if (entry.n && entry_matches(entry, host, port, is_ip ? &ip : NULL))
-            return false;
-    }
-    return true;
+    const struct endpoint target = endpoint_parse(host_port);
+    return !is_exempt(&target, no_proxy);
 }
 
-/* The proxy's URL as Go would use it: "host:port" gets http:// in front. Empty if it makes no sense. */
-static struct str parse_proxy(struct arena *a, struct str text)
+bool http_proxy_for(struct arena *a, const struct http_proxy_rules *r, const struct http_url *u,
+                    struct str *proxy, struct err *err)
 {
-    struct http_url u;
-    struct err ignored;
-    bool ok = http_url_parse(a, text, &u, &ignored);
-    if (ok && u.scheme.n && u.host.n)
-        return text;
-    struct str prefixed = arena_printf(a, "http://%.*s", STR_ARG(text));
-    if (http_url_parse(a, prefixed, &u, &ignored))
-        return prefixed;
-    return ok ? text : STR_EMPTY;
-}
-
-static struct str default_port(struct str scheme)
-{
-    if (str_eq(scheme, STR("http")))
-        return STR("80");
-    return str_eq(scheme, STR("https")) ? STR("443") : STR_EMPTY;
-}
-
-bool http_proxy_for(struct arena *a, const struct http_proxy_rules *r, const struct http_url *u, struct str *proxy,
-                    struct err *err)
-{
+    bool secure = str_eq(u->scheme, STR("https"));
+    struct str url = secure ? r->https_proxy : r->http_proxy;
     *proxy = STR_EMPTY;
-    bool https = str_eq(u->scheme, STR("https")), http = str_eq(u->scheme, STR("http"));
-    struct str text = https ? r->https_proxy : http ? r->http_proxy : STR_EMPTY;
-    struct str found = text.n ? parse_proxy(a, text) : text;
-    if (found.n == 0)
+    if (url.n == 0 || !(secure || str_eq(u->scheme, STR("http"))))
         return true;
-    if (http && r->cgi)
-        return err_set(err, ERR_INVALID,
-                       "refusing to use HTTP_PROXY value in CGI environment; see golang.org/s/cgihttpproxy");
-    struct buf b = { 0 };
-    struct str port = http_url_port(u);
-    host_port_join(&b, http_url_hostname(u), port.n ? port : default_port(u->scheme));
-    if (http_proxy_wanted(r->no_proxy, buf_view(&b)))
-        *proxy = found;
-    buf_deinit(&b);
+
+    struct endpoint target = endpoint_of(http_url_hostname(u), http_url_port(u));
+    if (target.port.n == 0)
+        target.port = secure ? STR("443") : STR("80");
+    if (is_exempt(&target, r->no_proxy))
+        return true;
+    if (r->cgi && !secure)
+        return err_set(err, ERR_INVALID, "HTTP_PROXY is not trusted because REQUEST_METHOD is set");
+
+    struct http_url parsed;
+    struct err invalid;
+    if (!str_contains(url, STR("://")))
+        url = arena_printf(a, "http://%.*s", STR_ARG(url));
+    if (http_url_parse(a, url, &parsed, &invalid))
+        *proxy = url;
     return true;
+}
+
+void http_proxy_rules_from_environ(struct http_proxy_rules *r, const char *const *environ_)
+{
+    struct str method = STR_EMPTY;
+    const struct {
+        struct str prefix;
+        struct str *value;
+    } variables[] = {
+        /* A later entry overrides an earlier one. */
+        { STR("http_proxy="), &r->http_proxy },   { STR("HTTP_PROXY="), &r->http_proxy },
+        { STR("https_proxy="), &r->https_proxy }, { STR("HTTPS_PROXY="), &r->https_proxy },
+        { STR("no_proxy="), &r->no_proxy },       { STR("NO_PROXY="), &r->no_proxy },
+        { STR("REQUEST_METHOD="), &method },
+    };
+
+    *r = (struct http_proxy_rules){ STR_EMPTY, STR_EMPTY, STR_EMPTY, false };
+    for (size_t i = 0; environ_ && i < ARRAY_LEN(variables); i++) {
+        for (const char *const *entry = environ_; *entry; entry++) {
+            struct str text = str_c(*entry);
+            if (text.n > variables[i].prefix.n && str_starts(text, variables[i].prefix))
+                *variables[i].value = str_from(text, variables[i].prefix.n);
+        }
+    }
+    r->cgi = method.n > 0;
 }

@@ -69,7 +69,7 @@ static void under_cgi_http_proxy_is_not_trusted(void **state)
     http_proxy_rules_from_environ(&r, env);
     assert_true(http_url_parse(&a, STR("http://a/"), &u, &err));
     assert_false(http_proxy_for(&a, &r, &u, &proxy, &err));
-    assert_string_equal(err.text, "refusing to use HTTP_PROXY value in CGI environment; see golang.org/s/cgihttpproxy");
+    assert_string_equal(err.text, "HTTP_PROXY is not trusted because REQUEST_METHOD is set");
     arena_deinit(&a);
 }
 
