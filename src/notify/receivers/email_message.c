@@ -79,70 +79,44 @@ void email_write_header(struct buf *out, struct str name, struct str value)
 
 /* ---- quoted-printable ---- */
 
-struct quoted {
-    struct buf *out;
-    char line[LINE_BYTES_MAX];
-    size_t n;
-    bool cr; /* a lone CR has just ended a line */
-};
-
-static void flush(struct quoted *q, bool soft)
+/* Encodes one line, which has no line break, as RFC 2045, section 6.7 specifies. */
+static void write_quoted_line(struct buf *out, struct str line)
 {
-    buf_append(q->out, q->line, q->n);
-    buf_c(q->out, soft ? "=\r\n" : "\r\n");
-    q->n = 0;
-}
+    size_t room = LINE_BYTES_MAX - 1;
 
-static void put_encoded(struct quoted *q, char x)
-{
-    static const char digits[] = "0123456789ABCDEF";
-    if (LINE_BYTES_MAX - 1 - q->n < 3)
-        flush(q, true);
-    q->line[q->n++] = '=';
-    q->line[q->n++] = digits[(unsigned char)x >> 4];
-    q->line[q->n++] = digits[(unsigned char)x & 15];
-}
+    for (size_t i = 0; i < line.n; i++) {
+        unsigned char byte = (unsigned char)line.p[i];
+        bool inner_blank = (byte == ' ' || byte == '\t') && i + 1 < line.n;
+        bool literal = inner_blank || (byte > ' ' && byte <= '~' && byte != '=');
+        size_t width = literal ? 1 : 3;
 
-/* Space at the end of a line would be lost on the way. */
-static void protect_space(struct quoted *q)
-{
-    if (q->n == 0 || (q->line[q->n - 1] != ' ' && q->line[q->n - 1] != '\t'))
-        return;
-    char x = q->line[--q->n];
-    put_encoded(q, x);
-}
-
-static void put_line_end(struct quoted *q, char x)
-{
-    if (q->cr && x == '\n') {
-        q->cr = false;
-        return;
+        if (width > room) {
+            buf_c(out, "=\r\n");
+            room = LINE_BYTES_MAX - 1;
+        }
+        if (literal)
+            buf_byte(out, (char)byte);
+        else
+            buf_printf(out, "=%02X", byte);
+        room -= width;
     }
-    protect_space(q);
-    flush(q, false);
-    q->cr = x == '\r';
 }
 
 void email_write_quoted(struct buf *out, struct str text)
 {
-    struct quoted q = { .out = out };
-    for (size_t i = 0; i < text.n; i++) {
-        char x = text.p[i];
-        if (x == '\n' || x == '\r') {
-            put_line_end(&q, x);
-            continue;
-        }
-        q.cr = false;
-        if ((x >= '!' && x <= '~' && x != '=') || x == ' ' || x == '\t') {
-            if (q.n == LINE_BYTES_MAX - 1)
-                flush(&q, true);
-            q.line[q.n++] = x;
-        } else {
-            put_encoded(&q, x);
-        }
+    for (;;) {
+        size_t length = 0;
+        while (length < text.n && text.p[length] != '\r' && text.p[length] != '\n')
+            length++;
+        write_quoted_line(out, str_sub(text, 0, length));
+        if (length == text.n)
+            return;
+
+        /* CR, LF and CRLF each end a line. */
+        buf_c(out, "\r\n");
+        text = str_from(text, length);
+        text = str_from(text, str_starts(text, STR("\r\n")) ? 2 : 1);
     }
-    protect_space(&q);
-    buf_append(out, q.line, q.n);
 }
 
 /* ---- multipart ---- */
