@@ -7,17 +7,19 @@
 #include "io/clock_io.h"
 #include "model/duration.h"
 
-struct stats {
-    size_t min, max, total;
-    double avg;
+/* The count, sum and range of some numbers. The zero value describes no numbers. */
+struct summary {
+    size_t count, sum, min, max;
 };
-struct distribution {
-    size_t min, max, count;
-    double avg;
+
+/* How one histogram series uses its buckets. */
+struct usage {
+    struct summary populated; /* of the number of non-empty buckets in each sample */
+    size_t buckets;           /* all buckets that occur in the series */
 };
-struct overall {
-    struct distribution min, avg, max, total;
-};
+
+/* The lines of the final report. Each summarizes one figure over all series of a kind. */
+enum figure { FIGURE_MIN, FIGURE_AVG, FIGURE_MAX, FIGURE_BUCKETS, FIGURES };
 
 struct point {
     int64_t t;
@@ -40,47 +42,58 @@ struct analysis {
     struct ctl *ctl;
     struct map classics_by_name;
     struct classic *classics, **end; /* in order of appearance */
-    struct overall native, classic;
+    struct summary native[FIGURES], classic[FIGURES];
 };
 
 /* ---- numbers ---- */
 
-static void add(struct distribution *d, size_t v)
+static void summary_observe(struct summary *s, size_t value)
 {
-    d->min = d->count == 0 || v < d->min ? v : d->min;
-    d->max = v > d->max ? v : d->max;
-    d->count++;
-    d->avg += (double)v / (double)d->count - d->avg / (double)d->count;
+    if (s->count == 0 || value < s->min)
+        s->min = value;
+    if (value > s->max)
+        s->max = value;
+    s->sum += value;
+    s->count++;
 }
 
-static void add_stats(struct overall *o, const struct stats *s)
+static void summary_write(struct buf *out, const struct summary *s)
 {
-    add(&o->min, s->min);
-    add(&o->avg, (size_t)s->avg);
-    add(&o->max, s->max);
-    add(&o->total, s->total);
+    buf_printf(out, "%zu/%.3f/%zu", s->min, (double)s->sum / (double)s->count, s->max);
 }
 
-static void write_stats(struct buf *out, const struct stats *s)
+/* Ends the line of a series with its figures, and adds those to the final report. */
+static void report_series(struct buf *out, const struct usage *u, struct summary report[FIGURES])
 {
-    buf_printf(out, "%zu/%.3f/%zu", s->min, s->avg, s->max);
-    if (s->max != s->total)
-        buf_printf(out, "/%zu", s->total);
+    summary_write(out, &u->populated);
+    if (u->populated.max != u->buckets)
+        buf_printf(out, "/%zu", u->buckets);
     buf_byte(out, '\n');
+
+    const size_t figures[FIGURES] = {
+        [FIGURE_MIN] = u->populated.min,
+        [FIGURE_AVG] = u->populated.sum / u->populated.count,
+        [FIGURE_MAX] = u->populated.max,
+        [FIGURE_BUCKETS] = u->buckets,
+    };
+    for (size_t i = 0; i < FIGURES; i++)
+        summary_observe(&report[i], figures[i]);
 }
 
-static void write_overall(struct buf *out, const char *kind, const struct overall *o)
+static void write_report(struct buf *out, const char *kind, const struct summary report[FIGURES])
 {
-    const struct {
-        const char *name;
-        const struct distribution *d;
-    } lines[] = { { "min populated", &o->min }, { "avg populated", &o->avg }, { "max populated", &o->max }, { "total", &o->total } };
-    bool same = o->max.min == o->total.min && o->max.max == o->total.max;
-    if (o->min.count == 0)
+    static const char *const names[FIGURES] = { "min populated", "avg populated", "max populated", "total" };
+    const struct summary *populated = &report[FIGURE_MAX], *buckets = &report[FIGURE_BUCKETS];
+    if (buckets->count == 0)
         return;
-    buf_printf(out, "\n%s histogram series (%zu in total):\n", kind, o->min.count);
-    for (size_t i = 0; i < ARRAY_LEN(lines) - same; i++)
-        buf_printf(out, "- %s: %zu/%.3f/%zu\n", lines[i].name, lines[i].d->min, lines[i].d->avg, lines[i].d->max);
+
+    bool redundant = populated->min == buckets->min && populated->max == buckets->max;
+    buf_printf(out, "\n%s histogram series (%zu in total):\n", kind, buckets->count);
+    for (size_t i = 0; i < (redundant ? FIGURE_BUCKETS : FIGURES); i++) {
+        buf_printf(out, "- %s: ", names[i]);
+        summary_write(out, &report[i]);
+        buf_byte(out, '\n');
+    }
 }
 
 /* ---- reading ---- */
@@ -126,12 +139,10 @@ static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *s
     return n;
 }
 
-static size_t read_histograms(struct json_reader *r, struct arena *a, struct stats *s)
+static void read_histograms(struct json_reader *r, struct arena *a, struct usage *u)
 {
     struct map seen = { 0 };
     struct str key;
-    size_t count = 0, sum = 0;
-    *s = (struct stats){ .min = SIZE_MAX };
     jr_array(r);
     while (jr_element(r)) {
         size_t n = 0;
@@ -147,15 +158,10 @@ static size_t read_histograms(struct json_reader *r, struct arena *a, struct sta
             }
         while (jr_element(r))
             jr_skip(r);
-        s->min = n < s->min ? n : s->min;
-        s->max = n > s->max ? n : s->max;
-        sum += n;
-        count++;
+        summary_observe(&u->populated, n);
     }
-    s->total = seen.count;
-    s->avg = count ? (double)sum / (double)count : 0;
+    u->buckets = seen.count;
     map_deinit(&seen);
-    return count;
 }
 
 static void add_bucket(struct analysis *x, struct labels ls, struct bucket_series *s)
@@ -194,9 +200,8 @@ static void read_one(struct analysis *x, struct json_reader *r)
     struct arena *a = x->ctl->arena;
     struct bucket_series *s = ARENA_NEW(a, struct bucket_series);
     struct labels ls = { 0 };
-    struct stats native;
+    struct usage native = { 0 };
     struct str key;
-    size_t histograms = 0;
     jr_object(r);
     while (jr_member(r, &key)) {
         if (str_eq(key, STR("metric")))
@@ -204,41 +209,49 @@ static void read_one(struct analysis *x, struct json_reader *r)
         else if (str_eq(key, STR("values")))
             read_values(r, a, s);
         else if (str_eq(key, STR("histograms")))
-            histograms = read_histograms(r, a, &native);
+            read_histograms(r, a, &native);
         else
             jr_skip(r);
     }
     if (s->n) {
         add_bucket(x, ls, s);
-    } else if (histograms > 1) {
+    } else if (native.populated.count > 1) {
         buf_c(&x->ctl->out, "- ");
         promtool_write_metric(&x->ctl->out, ls);
         buf_c(&x->ctl->out, " (native): ");
-        write_stats(&x->ctl->out, &native);
-        add_stats(&x->native, &native);
+        report_series(&x->ctl->out, &native, x->native);
     }
 }
 
 /* ---- classic histograms ---- */
 
-static bool count_classic(const struct classic *c, struct stats *s, struct err *err)
+/* Returns whether two bucket series have samples at the same times. */
+static bool same_times(const struct bucket_series *a, const struct bucket_series *b)
 {
-    size_t samples = c->buckets->n, sum = 0;
-    *s = (struct stats){ .min = SIZE_MAX, .total = c->buckets_count };
-    for (size_t i = 0; i < samples; i++) {
-        size_t populated = 0;
-        double before = 0;
-        for (const struct bucket_series *b = c->buckets; b && i < b->n; b = b->next) {
-            if (b->v[i].t != c->buckets->v[i].t)
-                return err_set(err, ERR_INVALID, "matrix result is not time aligned");
-            populated += (int64_t)(b->v[i].v - before) != 0;
-            before = b->v[i].v;
-        }
-        s->min = populated < s->min ? populated : s->min;
-        s->max = populated > s->max ? populated : s->max;
-        sum += populated;
+    size_t i = 0;
+    while (i < a->n && i < b->n && a->v[i].t == b->v[i].t)
+        i++;
+    return i == a->n && i == b->n;
+}
+
+/* Classic buckets are cumulative, so a bucket is populated if its value differs from that of the
+ * bucket below it. Fails unless all buckets have samples at the same times. */
+static bool measure_classic(struct ctl *c, const struct classic *h, struct usage *u)
+{
+    size_t samples = h->buckets->n;
+    size_t *populated = arena_alloc_array(c->arena, samples, sizeof *populated);
+
+    for (const struct bucket_series *b = h->buckets, *below = NULL; b; below = b, b = b->next) {
+        if (!same_times(b, h->buckets))
+            return err_set(&c->err, ERR_INVALID, "the buckets of %.*s have different timestamps",
+                           STR_ARG(h->name));
+        for (size_t i = 0; i < samples; i++)
+            populated[i] += b->v[i].v != (below ? below->v[i].v : 0);
     }
-    s->avg = (double)sum / (double)samples;
+
+    *u = (struct usage){ .buckets = h->buckets_count };
+    for (size_t i = 0; i < samples; i++)
+        summary_observe(&u->populated, populated[i]);
     return true;
 }
 
@@ -246,14 +259,13 @@ static bool write_classics(struct analysis *x)
 {
     struct ctl *c = x->ctl;
     for (const struct classic *h = x->classics; h; h = h->next) {
-        struct stats s;
+        struct usage usage;
         if (h->buckets->n < 2)
             continue;
-        if (!count_classic(h, &s, &c->err))
+        if (!measure_classic(c, h, &usage))
             return false;
         buf_printf(&c->out, "- %.*s (classic): ", STR_ARG(h->name));
-        write_stats(&c->out, &s);
-        add_stats(&x->classic, &s);
+        report_series(&c->out, &usage, x->classic);
     }
     return true;
 }
@@ -300,7 +312,7 @@ int promtool_query_analyze(struct ctl *c)
     if (!ok)
         return ctl_fail(c);
     buf_c(&c->out, "\nAggregated bucket stats\n-----------------------\nEach line shows min/avg/max over the series above.\n");
-    write_overall(&c->out, "Native", &x.native);
-    write_overall(&c->out, "Classic", &x.classic);
+    write_report(&c->out, "Native", x.native);
+    write_report(&c->out, "Classic", x.classic);
     return 0;
 }

@@ -14,7 +14,9 @@
 #include "promql/promql.h"
 #include "tsdb/tools.h"
 
+#include <inttypes.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define BLOCK_MS        (2 * 3600 * INT64_C(1000))
@@ -22,6 +24,7 @@
 #define COLUMN_MIN      13 /* promtool's table: least width, and blanks between columns */
 #define COLUMN_GAP      2
 #define COLUMNS         8
+#define CHART_ROWS      12
 
 /* ---- tables ---- */
 
@@ -89,41 +92,39 @@ static int by_size(const void *x, const void *y)
     return a < b ? -1 : a > b;
 }
 
-static int digits(uint64_t v)
+/* Prints how the chunks are distributed over one size, as a bar chart of at most CHART_ROWS rows.
+ * A bar has one mark for each percent of all_chunks. Sorts the sizes. */
+static void write_distribution(struct buf *out, const char *title, struct tsdb_sizes *sizes,
+                               size_t all_chunks)
 {
-    int n = 1;
-    for (; v >= 10; v /= 10)
-        n++;
-    return n;
-}
-
-static void write_histogram(struct buf *out, const char *what, struct tsdb_sizes *s, size_t total)
-{
-    if (s->n == 0)
+    if (sizes->n == 0)
         return;
-    qsort(s->v, s->n, sizeof *s->v, by_size);
-    uint32_t least = s->v[0], most = s->v[s->n - 1], step = 10;
-    while (step < (most - least) / 10 && step <= 10000)
-        step *= 10;
-    uint32_t start = least - least % step, end = most - most % step + step;
-    size_t n = (end - start) / step + 1;
-    uint64_t sum = 0, *buckets = mem_alloc_array(n, sizeof *buckets), top = 0;
-    for (size_t i = 0; i < s->n; i++) {
-        uint64_t *b = &buckets[(s->v[i] - start) / step];
-        sum += s->v[i];
-        ++*b;
-        top = *b > top ? *b : top;
-    }
-    buf_printf(out, "%s (min/avg/max): %u/%llu/%u\n", what, least, (unsigned long long)(sum / s->n), most);
-    for (size_t i = 0; i < n; i++) {
-        buf_printf(out, "[%*llu, %*llu): %*llu ", digits(end), (unsigned long long)(i * step + start),
-                   digits((uint64_t)end + step), (unsigned long long)((i + 1) * step + start), digits(top),
-                   (unsigned long long)buckets[i]);
-        buf_fill(out, '#', (size_t)(100 * buckets[i] / total));
+
+    mem_sort(sizes->v, sizes->n, sizeof *sizes->v, by_size);
+    uint64_t least = sizes->v[0], most = sizes->v[sizes->n - 1], sum = 0;
+    for (size_t i = 0; i < sizes->n; i++)
+        sum += sizes->v[i];
+    buf_printf(out, "%s (min/avg/max): %" PRIu64 "/%" PRIu64 "/%" PRIu64 "\n", title, least,
+               sum / sizes->n, most);
+
+    /* The width of a row is the first of 1, 2, 5, 10, 20, 50, ... that is large enough. */
+    uint64_t width = 1;
+    for (int step = 0; most / width - least / width >= CHART_ROWS; step++)
+        width = step % 3 == 1 ? width / 2 * 5 : width * 2;
+    int bound_columns = snprintf(NULL, 0, "%" PRIu64, (most / width + 1) * width);
+    int count_columns = snprintf(NULL, 0, "%zu", sizes->n);
+
+    size_t next = 0;
+    for (uint64_t from = least / width * width; from <= most; from += width) {
+        size_t count = 0;
+        for (; next < sizes->n && sizes->v[next] < from + width; next++)
+            count++;
+        buf_printf(out, "[%*" PRIu64 ", %*" PRIu64 "): %*zu ", bound_columns, from, bound_columns,
+                   from + width, count_columns, count);
+        buf_fill(out, '#', count * 100 / all_chunks);
         buf_byte(out, '\n');
     }
     buf_byte(out, '\n');
-    mem_free(buckets);
 }
 
 static void write_compaction(struct buf *out, struct tsdb_analysis *x)
@@ -137,7 +138,7 @@ static void write_compaction(struct buf *out, struct tsdb_analysis *x)
         for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
             buf_reset(&title);
             buf_printf(&title, "%s per %s", units[i], kinds[k]);
-            write_histogram(out, title.p, lists[i], x->chunks);
+            write_distribution(out, title.p, lists[i], x->chunks);
         }
     }
     buf_deinit(&title);
@@ -182,6 +183,14 @@ int ctl_tsdb_analyze(struct ctl *c)
 
 /* ---- create-blocks-from openmetrics ---- */
 
+/* An import reads the input once to find the section of the text that holds the samples of each
+ * block, and then reads each section to write its block. If the input is ordered by time, the
+ * sections do not overlap and every line is read twice, however many blocks there are. */
+struct section {
+    int64_t block;   /* the block starts at this multiple of block_ms */
+    size_t from, to; /* byte offsets of its first line and of the end of its last line */
+};
+
 struct import {
     struct ctl *ctl;
     struct str text, dir;
@@ -193,18 +202,23 @@ struct import {
     struct arena arena; /* labels of a line */
     int64_t block_ms;
     wall_ms now; /* of the next block's name */
-    double ranges, ranges_done; /* of block_ms each; the input is read once for its times, then once for each */
+    struct section *sections; /* ordered by block */
+    size_t sections_count, sections_capacity;
+    const struct section *writing; /* NULL during the first pass */
     size_t entries;
 };
 
 static bool next_entry(struct import *im, enum expfmt_entry *e, struct err *err)
 {
     if (im->aloud && im->entries++ % SAMPLES_A_BATCH == 0 && im->text.n) {
-        double read = (double)im->parser.at / (double)im->text.n;
-        if (im->ranges > 0)
-            ctl_progress(im->ctl, "writing blocks", (im->ranges_done + read) / im->ranges);
-        else
-            ctl_progress(im->ctl, "reading", read);
+        const struct section *s = im->writing;
+        if (s) {
+            double part = (double)(im->parser.at - s->from) / (double)(s->to - s->from);
+            ctl_progress(im->ctl, "writing blocks",
+                         ((double)(s - im->sections) + part) / (double)im->sections_count);
+        } else {
+            ctl_progress(im->ctl, "reading", (double)im->parser.at / (double)im->text.n);
+        }
     }
     return expfmt_next(&im->parser, e, err);
 }
@@ -217,27 +231,62 @@ int64_t tsdb_verb_block_length(int64_t asked)
     return length;
 }
 
-static bool find_times(struct import *im, int64_t *mint, int64_t *maxt, struct err *err)
+/* Adds the number of the current line to an error, unless the text was generated for a silent
+ * import. Always returns false. */
+static bool fail_at_line(const struct import *im, struct err *err)
 {
-    enum expfmt_entry e = EXPFMT_COMMENT;
-    *mint = INT64_MAX;
-    *maxt = INT64_MIN;
-    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->text);
-    while (e != EXPFMT_END) {
-        if (!next_entry(im, &e, err))
-            return err_wrap(err, "getting min and max timestamp: next");
-        if (e != EXPFMT_SERIES)
-            continue;
-        if (!im->parser.has_t)
-            return err_set(err, ERR_INVALID, "getting min and max timestamp: expected timestamp for series got none");
-        if (fabs((double)im->parser.t) >= EXPFMT_FARTHEST_MS)
-            return err_set(err, ERR_INVALID, "getting min and max timestamp: invalid timestamp of %.*s", STR_ARG(im->parser.series));
-        *mint = im->parser.t < *mint ? im->parser.t : *mint;
-        *maxt = im->parser.t > *maxt ? im->parser.t : *maxt;
+    if (!im->aloud)
+        return false;
+
+    size_t line = 1;
+    for (size_t i = 0; i < im->parser.entry_at; i++)
+        line += im->text.p[i] == '\n';
+    return err_wrap(err, "line %zu", line);
+}
+
+/* Returns the number of the block that contains time t. */
+static int64_t block_number(const struct import *im, int64_t t)
+{
+    return t / im->block_ms - (t % im->block_ms < 0);
+}
+
+/* Extends the section of a block to the parser's current line, and creates it if it is new. */
+static void extend_section(struct import *im, int64_t block)
+{
+    size_t low = 0, high = im->sections_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (im->sections[middle].block < block)
+            low = middle + 1;
+        else
+            high = middle;
     }
-    if (*mint == INT64_MAX)
-        *mint = *maxt = 0;
-    return true;
+
+    if (low == im->sections_count || im->sections[low].block != block) {
+        MEM_RESERVE(im->sections, im->sections_capacity, im->sections_count + 1);
+        memmove(&im->sections[low + 1], &im->sections[low],
+                (im->sections_count++ - low) * sizeof *im->sections);
+        im->sections[low] = (struct section){ .block = block, .from = im->parser.entry_at };
+    }
+    im->sections[low].to = im->parser.at;
+}
+
+/* Checks the syntax of the whole input and finds the section of each block. */
+static bool index_sections(struct import *im, struct err *err)
+{
+    const struct expfmt_parser *p = &im->parser;
+
+    for (enum expfmt_entry entry; next_entry(im, &entry, err);) {
+        if (entry == EXPFMT_END)
+            return true;
+        if (entry != EXPFMT_SERIES)
+            continue;
+        if (!p->has_t || fabs((double)p->t) >= EXPFMT_FARTHEST_MS)
+            return err_set(err, ERR_INVALID, "%s timestamp for series %.*s",
+                           p->has_t ? "invalid" : "expected", STR_ARG(p->series));
+        extend_section(im, block_number(im, p->t));
+    }
+    return false;
 }
 
 static bool line_labels(struct import *im, struct labels *out, struct err *err)
@@ -261,62 +310,71 @@ static bool line_labels(struct import *im, struct labels *out, struct err *err)
     return true;
 }
 
-/* The samples of [t, t + block_ms) in batches; *next is the first time after it. */
-static bool append_range(struct import *im, struct tsdb_builder *b, int64_t t, int64_t *next, struct err *err)
+/* Appends the samples of a section's block from the next SAMPLES_A_BATCH lines. */
+static bool append_lines(struct import *im, const struct section *section, struct appender *appender,
+                         struct err *err)
 {
-    enum expfmt_entry e = EXPFMT_COMMENT;
-    struct appender *a;
-    size_t samples = 0;
-    if (!tsdb_builder_appender(b, &a, err))
-        return false;
-    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->text);
-    im->parser.keep_bounds = true; /* what was stored under "10" is found under "10" again */
-    while (e != EXPFMT_END) {
-        if (!next_entry(im, &e, err)) {
-            append_rollback(a);
-            return err_wrap(err, "parse");
-        }
-        int64_t at = im->parser.t;
-        if (e != EXPFMT_SERIES || at < t)
-            continue;
-        if (at >= t + im->block_ms) {
-            *next = at < *next ? at : *next;
-            continue;
-        }
-        struct labels ls;
+    const struct expfmt_parser *p = &im->parser;
+
+    for (size_t lines = 0; lines < SAMPLES_A_BATCH && p->at < section->to; lines++) {
+        enum expfmt_entry entry;
+        struct labels labels;
         series_ref ref = 0;
-        if (!line_labels(im, &ls, err)) {
-            append_rollback(a);
+        if (!next_entry(im, &entry, err))
             return false;
-        }
-        if (append_sample(a, &ref, &ls, at, im->parser.value) != APPEND_OK) {
-            *err = a->detail;
-            append_rollback(a);
-            return err_wrap(err, "add sample");
-        }
-        if (++samples < SAMPLES_A_BATCH)
+        if (entry != EXPFMT_SERIES || block_number(im, p->t) != section->block)
             continue;
-        if (!append_commit(a, err) || !tsdb_builder_appender(b, &a, err))
-            return err_wrap(err, "commit");
-        samples = 0;
+        if (!line_labels(im, &labels, err))
+            return false;
+
+        enum append_status status = append_sample(appender, &ref, &labels, p->t, p->value);
+        if (status != APPEND_OK)
+            return err_set(err, ERR_INVALID, "%.*s for series %.*s",
+                           STR_ARG(append_status_text(status)), STR_ARG(p->series));
     }
-    return append_commit(a, err) || err_wrap(err, "commit");
+    return true;
 }
 
-static bool make_block(struct import *im, int64_t t, int64_t *next, struct err *err)
+/* Adds a section to a builder, in transactions whose size bounds the memory in use. */
+static bool load_section(struct import *im, const struct section *section,
+                         struct tsdb_builder *builder, struct err *err)
 {
-    struct tsdb_block_info info;
-    /* Twice as long as the block: an appender takes nothing older than half a block before the newest sample. */
-    struct tsdb_builder *b = tsdb_builder_new(fs_posix(), im->dir, 2 * im->block_ms, im->now++, &im->rng, err);
-    if (!b)
-        return err_wrap(err, "block writer");
-    if (!append_range(im, b, t, next, err)) {
-        tsdb_builder_abandon(b);
+    expfmt_parser_init(&im->parser, EXPFMT_SYNTAX_OPENMETRICS, im->text);
+    im->parser.keep_bounds = true;
+    im->parser.at = section->from;
+
+    while (im->parser.at < section->to) {
+        struct appender *appender;
+        if (!tsdb_builder_appender(builder, &appender, err))
+            return false;
+        if (!append_lines(im, section, appender, err)) {
+            append_rollback(appender);
+            return fail_at_line(im, err);
+        }
+        if (!append_commit(appender, err))
+            return false;
+    }
+    return true;
+}
+
+/* Writes the block of a section and prints its line of the table. */
+static bool import_section(struct import *im, const struct section *section, struct err *err)
+{
+    /* The head rejects samples that are more than half of its range older than the newest one.
+     * With twice the block length, the series of a block may arrive in any order. */
+    struct tsdb_builder *builder =
+        tsdb_builder_new(fs_posix(), im->dir, 2 * im->block_ms, im->now++, &im->rng, err);
+    if (!builder)
+        return false;
+    if (!load_section(im, section, builder, err)) {
+        tsdb_builder_abandon(builder);
         return false;
     }
-    if (!tsdb_builder_finish(b, &im->arena, &info, err))
-        return err_wrap(err, "flush");
-    if (info.ulid.n && im->aloud && !im->ctl->f.quiet) {
+
+    struct tsdb_block_info info;
+    if (!tsdb_builder_finish(builder, im->ctl->arena, &info, err))
+        return false;
+    if (im->aloud && !im->ctl->f.quiet && info.ulid.n > 0) {
         write_blocks(im->ctl, &info, 1, !im->has_head);
         im->has_head = true;
     }
@@ -338,22 +396,30 @@ static bool custom_labels(struct import *im, struct err *err)
 
 bool tsdb_verb_import(struct ctl *c, struct str text, struct str dir, enum import_voice voice)
 {
-    struct import im = { .ctl = c, .text = text, .dir = dir, .aloud = voice == IMPORT_ALOUD,
-                         .block_ms = tsdb_verb_block_length(c->f.max_block_duration_ms), .now = clock_wall_ms() };
-    int64_t mint = 0, maxt = 0, next = INT64_MIN;
+    struct import im = {
+        .ctl = c,
+        .text = text,
+        .dir = dir,
+        .aloud = voice == IMPORT_ALOUD,
+        .block_ms = tsdb_verb_block_length(c->f.max_block_duration_ms),
+        .now = clock_wall_ms(),
+    };
     uint64_t seed;
     crypto_init();
     crypto_random(&seed, sizeof seed);
     rng_seed(&im.rng, seed);
     arena_init(&im.arena, ARENA_NO_LIMIT);
-    bool ok = custom_labels(&im, &c->err) && find_times(&im, &mint, &maxt, &c->err) && fs_mkdir_all(fs_posix(), dir, &c->err);
-    im.ranges = (double)(maxt / im.block_ms - mint / im.block_ms + 1);
-    for (int64_t t = im.block_ms * (mint / im.block_ms); ok && t <= maxt; t += im.block_ms, im.ranges_done++) {
-        if (next != INT64_MIN && next >= t + im.block_ms)
-            continue; /* nothing in this range */
-        next = INT64_MAX;
-        ok = (make_block(&im, t, &next, &c->err) && tsdb_verb_flush(c, false)) || err_wrap(&c->err, "process blocks");
+    expfmt_parser_init(&im.parser, EXPFMT_SYNTAX_OPENMETRICS, text);
+
+    bool ok = custom_labels(&im, &c->err) &&
+              (index_sections(&im, &c->err) || fail_at_line(&im, &c->err)) &&
+              fs_mkdir_all(fs_posix(), dir, &c->err);
+    for (size_t i = 0; ok && i < im.sections_count; i++) {
+        im.writing = &im.sections[i];
+        ok = import_section(&im, im.writing, &c->err);
     }
+
+    mem_free(im.sections);
     expfmt_parser_deinit(&im.parser);
     arena_deinit(&im.arena);
     return ok;

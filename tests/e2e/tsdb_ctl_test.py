@@ -83,6 +83,24 @@ def test_nanoseconds_are_not_imported():
     assert code == 1 and "invalid timestamp" in err, err
 
 
+def test_import_handles_distant_and_negative_times():
+    folder = scratch()
+    with open(folder + "/in.om", "w", encoding="utf-8") as f:
+        f.write("a 1 -9e9\na 2 -5\na 3 9e15\nb 4 -6\n# EOF\n")
+    ctl("create-blocks-from", "openmetrics", folder + "/in.om", folder + "/out")
+    assert ctl("dump", folder + "/out").splitlines() == [
+        '{__name__="a"} 1 -9000000000000', '{__name__="a"} 2 -5000', '{__name__="a"} 3 9000000000000000000',
+        '{__name__="b"} 4 -6000']
+
+
+def test_import_error_names_the_line():
+    path = scratch() + "/in.om"
+    with open(path, "w", encoding="utf-8") as f:
+        f.write("# TYPE a gauge\na 1 1\na 2\n# EOF\n")
+    code, _, err = run([TOCSINCTL, "tsdb", "create-blocks-from", "openmetrics", path, scratch()])
+    assert code == 1 and "line 3: expected timestamp for series a" in err, err
+
+
 def test_an_import_may_be_of_any_size():
     path = scratch() + "/large.om"
     with open(path, "w", encoding="utf-8") as f:
