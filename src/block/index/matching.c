@@ -1,164 +1,153 @@
-/* From matchers to postings, by the table of docs/internals (upstream: tsdb/querier.go).
+/* Evaluates a selector against an inverted index.
  *
- * A matcher "matches empty" if it accepts "". A label must be set if any matcher on it rejects "". Matchers that reject ""
- * give lists to intersect; those that accept it on a label that need not be set give lists to subtract, because series
- * without the label count too. Only subtracting matchers: start from all series.
+ * A series without a label is treated as having the empty value, but the index has no postings
+ * for that value. Each matcher is therefore described by its exceptions: the label values for
+ * which its verdict differs from its verdict on the empty value. If the matcher rejects the empty
+ * value, it selects exactly the series with such a value. Otherwise it selects all other series.
+ * Negating a matcher swaps these two roles and leaves the exceptions as they are.
  *
- * Bounds: nothing stops a selection, and the head's holds up new series; so ERR_LIMIT past MATCHERS_MAX, or once more than SCANS_MAX
- * of them have to look through the values of their label. */
+ * The result is the intersection of the sets of the first kind, or all series if there are none,
+ * minus the sets of the second kind.
+ *
+ * A selection cannot be interrupted, and in the head it delays the creation of series. The work is
+ * bounded by MATCHERS_MAX, and by SCANS_MAX for matchers that read all values of their label. */
 #include "block/index/postings.h"
 
 enum { MATCHERS_MAX = 4096, SCANS_MAX = 256 };
 
-struct plan {
-    struct postings_source *source;
-    struct arena *arena;
-    struct postings **take, **drop;
-    size_t take_n, drop_n, scans;
+/* How the exceptions of a matcher are found. */
+enum lookup {
+    LOOKUP_NOTHING,  /* there are none */
+    LOOKUP_VALUE,    /* the matcher's value is the only one */
+    LOOKUP_LITERALS, /* the regular expression lists them */
+    LOOKUP_ANY,      /* every value of the label is one */
+    LOOKUP_SCAN,     /* each value of the label has to be tested */
 };
 
-static bool wanted(const void *arg, struct str value)
-{
-    return matcher_matches_value(arg, value);
-}
-static bool unwanted(const void *arg, struct str value)
-{
-    return !matcher_matches_value(arg, value);
-}
+struct term {
+    const struct matcher *matcher;
+    bool excludes; /* the matcher accepts the empty value, so it rejects its exceptions */
+    enum lookup lookup;
+    struct str prefix;        /* LOOKUP_SCAN: all exceptions start with this */
+    struct str_list literals; /* LOOKUP_LITERALS */
+};
 
-static struct postings *union_of_values(struct plan *p, struct str name, struct str prefix, value_wanted *want,
-                                        const struct matcher *m, struct err *err)
+struct selection {
+    struct postings_source *source;
+    struct arena *arena;
+    size_t scans;
+    struct postings **included, **excluded;
+    size_t included_count, excluded_count;
+};
+
+static struct term term_of(const struct matcher *m)
 {
-    struct value_list list = { .arena = p->arena };
-    if (++p->scans > SCANS_MAX) {
-        err_set(err, ERR_LIMIT, "a selector has more than %d matchers that search the values of a label", SCANS_MAX);
-        return NULL;
+    struct term t = {
+        .matcher = m,
+        .excludes = matcher_matches_value(m, STR_EMPTY),
+        .lookup = LOOKUP_SCAN,
+        .prefix = STR_EMPTY,
+    };
+
+    if (m->op == MATCH_EQ || m->op == MATCH_NE) {
+        t.lookup = m->value.n > 0 ? LOOKUP_VALUE : LOOKUP_ANY;
+    } else if (str_eq(m->value, STR(".*"))) {
+        t.lookup = LOOKUP_NOTHING;
+    } else if (str_eq(m->value, STR(".+"))) {
+        t.lookup = LOOKUP_ANY;
+    } else if (t.excludes == (m->op == MATCH_NRE)) {
+        /* The expression does not match the empty value, so the exceptions are its matches. */
+        t.prefix = regex_prefix(m->re);
+        t.literals.n = regex_literals(m->re, &t.literals.v);
+        if (t.literals.n > 0)
+            t.lookup = LOOKUP_LITERALS;
     }
-    if (!p->source->ops->values(p->source, name, prefix, want, m, &list, err))
-        return NULL;
-    return postings_union(p->arena, list.v, list.n, err);
+    return t;
 }
 
-static struct postings *union_of_literals(struct plan *p, const struct matcher *m, const struct str *v, size_t n,
-                                          struct err *err)
+static bool is_exception(const void *term, struct str value)
 {
-    struct value_list list = { .arena = p->arena };
-    for (size_t i = 0; i < n; i++) {
-        /* A set may name a value twice; the second time its list would be the same object's twin, which is harmless. */
-        if (v[i].n && !value_list_add(&list, p->source->ops->equal(p->source, p->arena, m->name, v[i], err), err))
-            return NULL;
+    const struct term *t = term;
+    return matcher_matches_value(t->matcher, value) != t->excludes;
+}
+
+/* Returns the series whose label value is an exception of the term, or NULL on failure. */
+static struct postings *find_exceptions(struct selection *s, const struct term *t, struct err *err)
+{
+    const struct postings_source_ops *ops = s->source->ops;
+    struct str name = t->matcher->name;
+    struct value_list lists = { .arena = s->arena };
+    bool ok = true;
+
+    switch (t->lookup) {
+    case LOOKUP_NOTHING:
+        break;
+    case LOOKUP_VALUE:
+        return ops->equal(s->source, s->arena, name, t->matcher->value, err);
+    case LOOKUP_LITERALS:
+        for (size_t i = 0; ok && i < t->literals.n; i++)
+            ok = value_list_add(&lists,
+                                ops->equal(s->source, s->arena, name, t->literals.v[i], err), err);
+        break;
+    case LOOKUP_ANY:
+    case LOOKUP_SCAN:
+        if (++s->scans > SCANS_MAX)
+            ok = err_set(err, ERR_LIMIT,
+                         "a selector has more than %d matchers that search the values of a label",
+                         SCANS_MAX);
+        else
+            ok = ops->values(s->source, name, t->prefix,
+                             t->lookup == LOOKUP_SCAN ? is_exception : NULL, t, &lists, err);
+        break;
     }
-    return postings_union(p->arena, list.v, list.n, err);
+    return ok ? postings_union(s->arena, lists.v, lists.n, err) : NULL;
 }
 
-/* Series whose value the positive form of the matcher (= or =~) accepts, the label being there. */
-static struct postings *positive(struct plan *p, const struct matcher *m, struct err *err)
+/* Returns the intersection of the included sets without the excluded ones, or NULL on failure. */
+static struct postings *combine(const struct selection *s, struct err *err)
 {
-    if (m->op == MATCH_EQ || m->op == MATCH_NE)
-        return p->source->ops->equal(p->source, p->arena, m->name, m->value, err);
-    const struct str *literals;
-    size_t n = regex_literals(m->re, &literals);
-    if (n)
-        return union_of_literals(p, m, literals, n, err);
-    /* wanted() answers for the operator as given; for !~ the positive form is its opposite. */
-    return union_of_values(p, m->name, regex_prefix(m->re), m->op == MATCH_RE ? wanted : unwanted, m, err);
+    struct postings *result = s->included_count > 0
+                                  ? postings_and(s->arena, s->included, s->included_count)
+                                  : s->source->ops->all(s->source, s->arena, err);
+
+    for (size_t i = 0; result && i < s->excluded_count; i++)
+        result = postings_without(s->arena, result, s->excluded[i]);
+    return result;
 }
 
-/* Series that have the label with a value that the matcher as given does not accept. */
-static struct postings *rejected(struct plan *p, const struct matcher *m, struct err *err)
+struct postings *postings_for_matchers(struct postings_source *source, struct arena *a,
+                                       const struct matchers *ms, struct err *err)
 {
-    if (m->op == MATCH_NE || m->op == MATCH_NRE)
-        return positive(p, m, err);
-    return union_of_values(p, m->name, STR_EMPTY, unwanted, m, err);
-}
-
-/* Series that have the label with a value that the matcher accepts, for matchers that reject "". */
-static struct postings *accepted(struct plan *p, const struct matcher *m, struct err *err)
-{
-    if (m->op == MATCH_EQ || m->op == MATCH_RE)
-        return positive(p, m, err);
-    return union_of_values(p, m->name, STR_EMPTY, wanted, m, err);
-}
-
-static bool must_be_set(const struct matchers *ms, struct str name)
-{
-    for (size_t i = 0; i < ms->n; i++) {
-        if (str_eq(ms->v[i].name, name) && !matcher_matches_value(&ms->v[i], STR_EMPTY))
-            return true;
-    }
-    return false;
-}
-
-static bool is_regex(const struct matcher *m, enum match_op op, struct str text)
-{
-    return m->op == op && str_eq(m->value, text);
-}
-
-/* Adds what the matcher contributes. *nothing: no series can match. */
-static bool plan_matcher(struct plan *p, const struct matchers *ms, const struct matcher *m, bool *nothing,
-                         struct err *err)
-{
-    struct postings *list;
-    bool take;
-    if (is_regex(m, MATCH_RE, STR(".*")))
-        return true;
-    if (is_regex(m, MATCH_NRE, STR(".*"))) {
-        *nothing = true;
-        return true;
-    }
-    if (is_regex(m, MATCH_RE, STR(".+")) || is_regex(m, MATCH_NRE, STR(".+"))) {
-        take = m->op == MATCH_RE;
-        list = union_of_values(p, m->name, STR_EMPTY, NULL, NULL, err);
-    } else if (must_be_set(ms, m->name)) {
-        bool negative = m->op == MATCH_NE || m->op == MATCH_NRE;
-        take = !negative || !matcher_matches_value(m, STR_EMPTY);
-        list = !take ? rejected(p, m, err) : negative ? accepted(p, m, err) : positive(p, m, err);
-    } else {
-        take = false;
-        list = rejected(p, m, err);
-    }
-    if (!list)
-        return false;
-    if (take && list->kind == POSTINGS_EMPTY)
-        *nothing = true;
-    if (take)
-        p->take[p->take_n++] = list;
-    else
-        p->drop[p->drop_n++] = list;
-    return true;
-}
-
-struct postings *postings_for_matchers(struct postings_source *s, struct arena *a, const struct matchers *ms,
-                                       struct err *err)
-{
-    struct plan p = { .source = s, .arena = a };
-    bool nothing = false;
     if (ms->n > MATCHERS_MAX) {
         err_set(err, ERR_LIMIT, "a selector has more than %d matchers", MATCHERS_MAX);
         return NULL;
     }
-    p.take = arena_alloc_array(a, ms->n + 1, sizeof(struct postings *));
-    p.drop = arena_alloc_array(a, ms->n + 1, sizeof(struct postings *));
-    /* Equalities first: they are cheap, and an empty one ends it. */
-    for (int pass = 0; pass < 2; pass++) {
-        for (size_t i = 0; i < ms->n; i++) {
-            const struct matcher *m = &ms->v[i];
-            if ((m->op == MATCH_EQ && m->value.n > 0) != (pass == 0))
-                continue;
-            if (!plan_matcher(&p, ms, m, &nothing, err))
-                return NULL;
-            if (nothing)
-                return postings_empty(a);
-        }
+
+    /* An empty included set decides the result. Terms that can show this with at most one lookup
+     * go first, so that they can make the scans unnecessary. */
+    struct term *terms = arena_alloc_array(a, ms->n, sizeof *terms);
+    size_t cheap_count = 0;
+    for (size_t i = 0; i < ms->n; i++) {
+        const struct term t = term_of(&ms->v[i]);
+        size_t at = !t.excludes && t.lookup <= LOOKUP_VALUE ? cheap_count++ : i;
+        memmove(&terms[at + 1], &terms[at], (i - at) * sizeof *terms);
+        terms[at] = t;
     }
-    if (p.take_n == 0) {
-        p.take[0] = s->ops->all(s, a, err);
-        if (!p.take[0])
-            return NULL;
-        p.take_n = 1;
+
+    struct selection s = {
+        .source = source,
+        .arena = a,
+        .included = arena_alloc_array(a, ms->n, sizeof(struct postings *)),
+        .excluded = arena_alloc_array(a, ms->n, sizeof(struct postings *)),
+    };
+    for (size_t i = 0; i < ms->n; i++) {
+        struct postings *series = find_exceptions(&s, &terms[i], err);
+        if (!series || (series->kind == POSTINGS_EMPTY && !terms[i].excludes))
+            return series;
+        if (terms[i].excludes)
+            s.excluded[s.excluded_count++] = series;
+        else
+            s.included[s.included_count++] = series;
     }
-    struct postings *out = postings_and(a, p.take, p.take_n);
-    for (size_t i = 0; i < p.drop_n; i++)
-        out = postings_without(a, out, p.drop[i]);
-    return out;
+    return combine(&s, err);
 }

@@ -72,9 +72,9 @@ static void a_source_is_asked_no_more_than_it_takes(void **state)
     static const char *const cases[][2] = {
         { "{}", "all " },
         { "a=x", "a=x " },
-        { "a=\"\"", "a:? all " },
+        { "a=\"\"", "a:* all " },
         { "a!=x", "a=x all " },
-        { "a!=\"\"", "a:? " },
+        { "a!=\"\"", "a:* " },
         { "a=~\".*\"", "all " },
         { "a!~\".*\",b=~\".+\"", "" },
         { "a=~\".+\"", "a:* " },
@@ -86,13 +86,13 @@ static void a_source_is_asked_no_more_than_it_takes(void **state)
         { "a=~\"x.*\"", "a:x? " },
         { "a!~\"x.*\"", "a:x? all " },
         { "a!=x,a=~\".+\"", "a=x a:* " },
-        { "a=~\"|x\",a=~\".+\"", "a=x a:* " },
-        { "a=\"\",a=~\".+\"", "a= " },
+        { "a=~\"|x\",a=~\".+\"", "a:? a:* " },
+        { "a=\"\",a=~\".+\"", "a:* a:* " },
         { "a!=y,a=~\"x.*\",b=y", "b=y a=y a:x? " },
         { "a=~\".+\",c=x,b=y", "c=x " },
         { "c=~\".+\",a!=x", "c:* " },
         { "c!=x,a!=x,b!=y", "c=x a=x b=y all " },
-        { "a=\"\",b=~\"x.*\",b=x", "b=x a:? b:x? " },
+        { "a=\"\",b=~\"x.*\",b=x", "b=x a:* b:x? " },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         assert_true(matchers_parse(&w.arena, MATCHER_UTF8, str_c(cases[i][0]), &selector, NULL, &w.err));
