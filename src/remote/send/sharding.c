@@ -21,22 +21,26 @@ void moving_rate_look(struct moving_rate *r)
     r->events = 0;
 }
 
+/* Returns the number of concurrent requests that the input needs, as a fraction. By Little's law,
+ * v->busy requests are in flight on average at the present throughput. That number is scaled to
+ * the input rate, and raised so that a part of the backlog is sent each second as well. */
+static double required_concurrency(const struct sharding_view *v)
+{
+    double throughput = v->sent + v->dropped;
+    return v->busy * (v->in / throughput) * (1 + CATCH_UP * v->behind_s);
+}
+
 size_t sharding_choose(const struct sharding_view *v, double *wanted)
 {
-    ASSERT(v->min > 0 && v->min <= v->max);
     if (v->sent <= 0)
         return v->shards;
-    double kept = v->sent / (v->dropped + v->sent);
-    double pending = v->behind_s * v->in * kept;
-    double desired = v->busy / v->sent * (v->in * kept + CATCH_UP * pending);
-    double now = (double)v->shards;
-    *wanted = desired;
-    desired = ceil(desired);
-    if (desired >= now * (1 - TOLERANCE) && desired <= now * (1 + TOLERANCE))
+    *wanted = required_concurrency(v);
+
+    /* Resharding interrupts sending, so the count stays as it is within a band around its present
+     * value. The band reaches down to zero while there is a backlog. */
+    double target = ceil(*wanted), present = (double)v->shards;
+    double band_low = v->behind_s > FEWER_BEHIND_S ? 0 : present * (1 - TOLERANCE);
+    if (target >= band_low && target <= present * (1 + TOLERANCE))
         return v->shards;
-    if (desired < now && v->behind_s > FEWER_BEHIND_S)
-        return v->shards;
-    if (desired > (double)v->max)
-        return v->max;
-    return desired < (double)v->min ? v->min : (size_t)desired;
+    return (size_t)fmin(fmax(target, (double)v->min), (double)v->max);
 }
