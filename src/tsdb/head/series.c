@@ -160,14 +160,18 @@ void series_remember_old(struct head *h, struct head_series *s, uint32_t slot)
 
 /* ---- floats ---- */
 
-/* When the chunk from start, which has come to cur, should end so that chunks share what is left evenly. */
-static int64_t predict_end(int64_t start, int64_t cur, int64_t max, double ratio_to_full)
+/* Makes the open chunk end earlier, so that the rest of its range is divided
+ * into chunks of equal duration. The chunk is expected to reach its target size when it covers
+ * `growth` times the duration that it covers now. Without this, each range would end with a
+ * short chunk. */
+static void balance_chunk_end(struct head_series *s, double growth)
 {
-    ASSERT(start <= cur); /* C1 */
-    double n = (double)(max - start) / ((double)(cur - start + 1) * ratio_to_full);
-    if (n <= 1)
-        return max;
-    return (int64_t)((double)start + (double)(max - start) / floor(n));
+    double available_ms = (double)(s->next_at - s->chunk_mint);
+    double full_chunk_ms = (double)(s->floats.t - s->chunk_mint + 1) * growth;
+    double chunks = floor(available_ms / full_chunk_ms);
+
+    if (chunks >= 2)
+        s->next_at = (int64_t)((double)s->chunk_mint + available_ms / chunks);
 }
 
 bool series_reaches(const struct head_series *s, int64_t t)
@@ -203,7 +207,7 @@ static __attribute__((noinline)) bool append_any_float(struct head *h, struct he
         return false;
     if (s->open == OPEN_FLOAT) {
         if (s->floats.n == SAMPLES_PER_CHUNK / 4)
-            s->next_at = predict_end(s->chunk_mint, s->floats.t, s->next_at, 4);
+            balance_chunk_end(s, 4);
         if (series_floats_are_full(s, t))
             series_cut(h, s);
     } else if (s->open == OPEN_HISTOGRAM) {
@@ -240,19 +244,23 @@ bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, i
 
 /* ---- histograms ---- */
 
-/* Has the open histogram chunk had enough? */
-static bool histogram_is_full(struct head *h, struct head_series *s, int64_t t)
+/* Plans the end of the open histogram chunk, once, when it has a quarter of its target size. */
+static void plan_histogram_chunk(struct head_series *s)
 {
-    ASSERT(s->open == OPEN_HISTOGRAM);
-    struct series_extra *x = s->extra;
-    size_t bytes = histogram_chunk_bytes(&x->histogram);
-    int64_t range_at = x->predicted ? latest_end(h, s->chunk_mint) : s->next_at;
-    if (!x->predicted && bytes >= HISTOGRAM_CHUNK_BYTES / 4) {
-        s->next_at = predict_end(s->chunk_mint, s->floats.t, s->next_at, (double)HISTOGRAM_CHUNK_BYTES / (double)bytes);
-        x->predicted = true;
-    }
-    return (t >= s->next_at || bytes >= 2 * HISTOGRAM_CHUNK_BYTES) &&
-           (x->histogram.n >= HISTOGRAM_SAMPLES_MIN || t >= range_at);
+    size_t bytes = histogram_chunk_bytes(&s->extra->histogram);
+    if (s->extra->predicted || bytes < HISTOGRAM_CHUNK_BYTES / 4)
+        return;
+    balance_chunk_end(s, HISTOGRAM_CHUNK_BYTES / (double)bytes);
+    s->extra->predicted = true;
+}
+
+/* Returns whether the open histogram chunk may take a sample at time t (C2). */
+static bool histogram_chunk_has_room(const struct head *h, const struct head_series *s, int64_t t)
+{
+    const struct histogram_chunk *chunk = &s->extra->histogram;
+    if (chunk->n < HISTOGRAM_SAMPLES_MIN)
+        return t < latest_end(h, s->chunk_mint);
+    return t < s->next_at && histogram_chunk_bytes(chunk) < 2 * (size_t)HISTOGRAM_CHUNK_BYTES;
 }
 
 bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t, const struct int_histogram *ih,
@@ -265,7 +273,9 @@ bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slo
     if (series_reaches(s, t) || series_is_crowded(s))
         return false;
     const bool same_kind = s->open == OPEN_HISTOGRAM && x->histogram.is_float == (fh != NULL);
-    bool begin = !same_kind || histogram_is_full(h, s, t);
+    if (same_kind)
+        plan_histogram_chunk(s);
+    bool begin = !same_kind || !histogram_chunk_has_room(h, s, t);
     if (begin) {
         flag = histogram_chunk_first_flag(same_kind ? &x->histogram : NULL, &sample);
         x->predicted = false;
