@@ -107,18 +107,17 @@ double math_quantile(double q, double *values, size_t n)
     return values[lo] * (1 - w) + values[hi] * w;
 }
 
+/* Returns whether a and b differ by less than eps, relative to |a| + |b|. A relative difference
+ * means nothing next to zero, so there the reference is the smallest normal number. NaNs are equal
+ * to each other, except that a staleness marker is equal only to another one. */
 bool math_almost_equal(double a, double b, double eps)
 {
-    if (is_stale_nan(a) || is_stale_nan(b))
-        return is_stale_nan(a) && is_stale_nan(b);
-    if (isnan(a) && isnan(b))
-        return true;
-    if (a == b)
-        return true;
-    double s = fabs(a) + fabs(b), d = fabs(a - b);
-    if (a == 0 || b == 0 || s < DBL_MIN)
-        return d < eps * DBL_MIN;
-    return d / (s < DBL_MAX ? s : DBL_MAX) < eps;
+    if (isunordered(a, b))
+        return isnan(a) && isnan(b) && is_stale_nan(a) == is_stale_nan(b);
+
+    double magnitude = a == 0 || b == 0 ? 0 : fabs(a) + fabs(b);
+    double reference = magnitude < DBL_MIN ? DBL_MIN : magnitude > DBL_MAX ? DBL_MAX : magnitude;
+    return a == b || fabs(a - b) / reference < eps;
 }
 
 double math_min(double a, double b)

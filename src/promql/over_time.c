@@ -209,17 +209,26 @@ static bool ts_last_eval(struct range_call *c, const struct window *w, struct po
 
 /* ---- spread ---- */
 
-/* Returns the population variance of the window's floats by Welford's online algorithm (1962), with compensated sums. */
+static double kahan_total(struct kahan k)
+{
+    return k.sum + k.c;
+}
+
+/* Returns the population variance of the floats in a window. This is Welford's online algorithm
+ * (Technometrics 4, 1962) with compensated sums. */
 static double variance(const struct window *w)
 {
-    struct kahan mean = { 0, 0 }, aux = { 0, 0 };
+    struct kahan center = { 0 }, squared_deviations = { 0 };
+
     for (size_t i = 0; i < w->n; i++) {
-        double d = w->v[i] - (mean.sum + mean.c);
-        kahan_add(&mean, d / (double)(i + 1));
-        kahan_add(&aux, d * (w->v[i] - (mean.sum + mean.c)));
+        double from_old_center = w->v[i] - kahan_total(center);
+        kahan_add(&center, from_old_center / (double)(i + 1));
+        double from_new_center = w->v[i] - kahan_total(center);
+        kahan_add(&squared_deviations, from_old_center * from_new_center);
     }
-    return (aux.sum + aux.c) / (double)w->n;
+    return kahan_total(squared_deviations) / (double)w->n;
 }
+
 static bool stddev_eval(struct range_call *c, const struct window *w, struct point *out)
 {
     return !floats_only(c, w) || give(out, sqrt(variance(w)));
@@ -311,66 +320,78 @@ static bool resets_eval(struct range_call *c, const struct window *w, struct poi
 
 /* ---- regression ---- */
 
-static void regression(const struct window *w, int64_t origin, double *slope, double *intercept)
+struct line {
+    double slope;     /* per second */
+    double intercept; /* the value at the origin */
+};
+
+static bool is_constant(const struct window *w)
 {
-    struct kahan x = { 0, 0 }, y = { 0, 0 }, xy = { 0, 0 }, xx = { 0, 0 };
-    bool constant = true;
-    for (size_t i = 0; i < w->n; i++) {
-        double v = w->v[i], s = (double)(w->t[i] - origin) / 1000;
-        if (constant && i > 0 && v != w->v[0])
-            constant = false;
-        kahan_add(&x, s);
-        kahan_add(&y, v);
-        kahan_add(&xy, s * v);
-        kahan_add(&xx, s * s);
-    }
-    if (constant && !isnan(w->v[0])) {
-        bool infinite = isinf(w->v[0]);
-        *slope = infinite ? F64_NAN : 0;
-        *intercept = infinite ? F64_NAN : w->v[0];
-        return;
-    }
-    double n = (double)w->n, sx = x.sum + x.c, sy = y.sum + y.c;
-    double cov = xy.sum + xy.c - sx * sy / n, var = xx.sum + xx.c - sx * sx / n;
-    *slope = cov / var;
-    *intercept = sy / n - *slope * sx / n;
+    size_t i = 1;
+    while (i < w->n && w->v[i] == w->v[0])
+        i++;
+    return i == w->n;
 }
+
+/* Fits a line to at least two floats by ordinary least squares. Time is measured from origin_ms,
+ * which should be near the window to preserve precision. */
+static struct line fit_line(const struct window *w, int64_t origin_ms)
+{
+    /* Rounding would give a constant series a slope that is not exactly zero. */
+    if (is_constant(w))
+        return isinf(w->v[0]) ? (struct line){ F64_NAN, F64_NAN } : (struct line){ 0, w->v[0] };
+
+    struct kahan times = { 0 }, values = { 0 }, squares = { 0 }, products = { 0 };
+    for (size_t i = 0; i < w->n; i++) {
+        double seconds = (double)(w->t[i] - origin_ms) / 1000;
+        kahan_add(&times, seconds);
+        kahan_add(&squares, seconds * seconds);
+        kahan_add(&values, w->v[i]);
+        kahan_add(&products, seconds * w->v[i]);
+    }
+
+    double n = (double)w->n, t = kahan_total(times), v = kahan_total(values);
+    double slope = (kahan_total(products) - t * v / n) / (kahan_total(squares) - t * t / n);
+    return (struct line){ slope, v / n - slope * t / n };
+}
+
 static bool deriv_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    double slope, intercept;
     if (!floats_only(c, w) || w->n < 2)
         return true;
-    regression(w, w->t[0], &slope, &intercept);
-    return give(out, slope);
+    return give(out, fit_line(w, w->t[0]).slope);
 }
 static bool predict_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    double slope, intercept;
     if (!floats_only(c, w) || w->n < 2)
         return true;
-    regression(w, w->now, &slope, &intercept);
-    return give(out, slope * c->params[1][c->step] + intercept);
+    const struct line line = fit_line(w, w->now);
+    return give(out, line.slope * c->params[1][c->step] + line.intercept);
 }
 
-/* Double exponential smoothing by Holt's linear trend method (1957). */
+static bool check_factor(struct eval *ev, const char *name, const char *symbol, double factor)
+{
+    if (factor <= 0 || factor >= 1)
+        return eval_fail(ev, "invalid %s factor. Expected: 0 < %s < 1, got: %f", name, symbol, factor);
+    return true;
+}
+
+/* Computes the final level of Holt's linear trend method (Holt, 1957). */
 static bool smoothing_eval(struct range_call *c, const struct window *w, struct point *out)
 {
-    double sf = c->params[1][c->step], tf = c->params[2][c->step];
-    if (!(sf > 0 && sf < 1))
-        return eval_fail(c->ev, "invalid smoothing factor. Expected: 0 < sf < 1, got: %f", sf);
-    if (!(tf > 0 && tf < 1))
-        return eval_fail(c->ev, "invalid trend factor. Expected: 0 < tf < 1, got: %f", tf);
+    double alpha = c->params[1][c->step], beta = c->params[2][c->step];
+    if (!check_factor(c->ev, "smoothing", "sf", alpha) || !check_factor(c->ev, "trend", "tf", beta))
+        return false;
     if (!floats_only(c, w) || w->n < 2)
         return true;
-    double s0 = 0, s1 = w->v[0], b = w->v[1] - w->v[0];
+
+    double level = w->v[0], trend = w->v[1] - w->v[0];
     for (size_t i = 1; i < w->n; i++) {
-        if (i > 1)
-            b = tf * (s1 - s0) + (1 - tf) * b;
-        double next = sf * w->v[i] + (1 - sf) * (s1 + b);
-        s0 = s1;
-        s1 = next;
+        double next_level = alpha * w->v[i] + (1 - alpha) * (level + trend);
+        trend = beta * (next_level - level) + (1 - beta) * trend;
+        level = next_level;
     }
-    return give(out, s1);
+    return give(out, level);
 }
 
 const struct range_function range_sum = { sum_eval, NULL, NULL }, range_avg = { avg_eval, NULL, NULL }, range_count = { count_eval, NULL, count_all },

@@ -169,62 +169,96 @@ static bool histogram_reset(struct range_call *c, const struct window *w, size_t
     return uses_starts(c) && w->hst && start_time_reset(w->ht[i - 1], w->hst[i - 1], w->ht[i], w->hst[i]);
 }
 
-static bool histogram_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate, struct point *out)
+/* A signed sum of histograms. The first term that does not fit the others invalidates it. */
+struct signed_sum {
+    struct float_histogram *value;
+    bool incompatible; /* exponential and custom buckets were mixed */
+};
+
+static void total_add(struct range_call *c, struct signed_sum *total, int sign,
+                      const struct float_histogram *term)
 {
-    struct eval *ev = c->ev;
-    size_t n = w->hn;
-    struct extent x = { .t_first = w->ht[0], .t_last = w->ht[n - 1], .n = n, .zero_ratio = -1 };
+    struct histogram_notes notes = { 0 };
+    if (total->incompatible)
+        return;
+    total->incompatible =
+        !(sign > 0 ? float_histogram_add : float_histogram_sub)(c->ev->a, total->value, term, &notes);
+    reconciled_info(c, &notes, sign > 0 ? "addition" : "subtraction");
+}
+
+/* Returns the last histogram of a window minus the first one. */
+static struct signed_sum gauge_change(struct range_call *c, const struct window *w)
+{
+    const struct float_histogram *first = w->h[0], *last = w->h[w->hn - 1];
+    struct signed_sum total = { histogram_clone(c->ev, last), false };
+
+    total_add(c, &total, -1, first);
+    if (!total.incompatible && (first->hint != RESET_GAUGE || last->hint != RESET_GAUGE))
+        not_a(c, "gauge");
+    return total;
+}
+
+/* Returns the increase of a counter over a window, at the lowest resolution that occurs in it.
+ *
+ * Resets divide the window into runs. The increase is the sum of the last samples of all runs,
+ * minus the first sample of the window. A first run of only one sample cancels out. It is left out
+ * altogether, so that its bucket layout does not affect the result. */
+static struct signed_sum counter_increase(struct range_call *c, const struct window *w)
+{
+    size_t last = w->hn - 1, from = last > 0 && histogram_reset(c, w, 1) ? 1 : 0;
+    struct signed_sum total = { histogram_clone(c->ev, w->h[last]), false };
+
+    bool has_gauge = w->h[0]->hint == RESET_GAUGE;
+    int32_t schema = total.value->schema;
+    for (size_t i = from; i <= last; i++) {
+        has_gauge |= w->h[i]->hint == RESET_GAUGE;
+        total.incompatible |= is_custom(w->h[i]) != is_custom(total.value);
+        schema = w->h[i]->schema < schema ? w->h[i]->schema : schema;
+    }
+    if (has_gauge)
+        not_a(c, "counter");
+    if (total.incompatible)
+        return total;
+    if (schema < total.value->schema)
+        float_histogram_reduce(c->ev->a, total.value, schema);
+
+    /* After a reset the counter starts from zero, but with the bounds of its first sample. */
+    const struct float_histogram *opening = w->h[from];
+    const struct float_histogram zero = { .schema = opening->schema,
+                                          .custom_values = opening->custom_values,
+                                          .custom_values_count = opening->custom_values_count };
+    total_add(c, &total, -1, from == 0 ? opening : &zero);
+    for (size_t i = 1; i < last; i++)
+        if (histogram_reset(c, w, i + 1))
+            total_add(c, &total, +1, w->h[i]);
+    return total;
+}
+
+/* The counterpart of float_rate() for a window of histograms. */
+static bool histogram_rate(struct range_call *c, const struct window *w, bool is_counter, bool is_rate,
+                           struct point *out)
+{
+    struct extent x = { .t_first = w->ht[0], .t_last = w->ht[w->hn - 1], .n = w->hn, .zero_ratio = -1 };
     if (is_counter && uses_starts(c) && w->hst) {
         x.st = w->hst[0];
         x.from_start = x.st != 0 && w->start < x.st && x.st < w->ht[0];
-        overlap_warning(c, w->ht, w->hst, n);
+        overlap_warning(c, w->ht, w->hst, w->hn);
     }
-    if (n < 2 && !x.from_start)
+    if (w->hn < 2 && !x.from_start)
         return true;
-    const struct float_histogram *first = w->h[0], *last = w->h[n - 1];
-    struct float_histogram empty;
-    bool gauge = false;
-    if (is_counter)
-        for (size_t i = 0; i < n; i++)
-            gauge |= w->h[i]->hint == RESET_GAUGE;
-    if (gauge)
-        not_a(c, "counter");
-    bool skip_first = is_counter && n > 1 && histogram_reset(c, w, 1);
-    if (skip_first) {
-        empty = (struct float_histogram){ .schema = w->h[1]->schema, .custom_values = w->h[1]->custom_values,
-                                          .custom_values_count = w->h[1]->custom_values_count };
-        first = &empty;
-    }
-    int32_t schema = first->schema < last->schema ? first->schema : last->schema;
-    for (size_t i = is_counter ? (skip_first ? 1 : 0) : n; i < n; i++) {
-        if (is_custom(w->h[i]) != is_custom(last))
-            return schema_mix(c);
-        schema = w->h[i]->schema < schema ? w->h[i]->schema : schema;
-    }
-    if (is_custom(first) != is_custom(last))
+
+    struct signed_sum change = is_counter ? counter_increase(c, w) : gauge_change(c, w);
+    if (x.from_start)
+        total_add(c, &change, +1, w->h[0]);
+    if (change.incompatible)
         return schema_mix(c);
-    struct float_histogram *h = histogram_clone(ev, last);
-    if (!is_custom(h) && h->schema > schema)
-        float_histogram_reduce(ev->a, h, schema);
-    struct histogram_notes notes = { 0 };
-    bool ok = float_histogram_sub(ev->a, h, first, &notes);
-    reconciled_info(c, &notes, "subtraction");
-    notes = (struct histogram_notes){ 0 };
-    if (ok && x.from_start)
-        ok = float_histogram_add(ev->a, h, w->h[0], &notes);
-    for (size_t i = skip_first ? 2 : 1; is_counter && i < n && ok; i++)
-        if (histogram_reset(c, w, i))
-            ok = float_histogram_add(ev->a, h, w->h[i - 1], &notes);
-    reconciled_info(c, &notes, "addition");
-    if (!ok)
-        return schema_mix(c);
-    if (!is_counter && (w->h[0]->hint != RESET_GAUGE || last->hint != RESET_GAUGE))
-        not_a(c, "gauge");
+
+    struct float_histogram *h = change.value;
     if (is_counter && h->count > 0 && w->h[0]->count >= 0)
         x.zero_ratio = w->h[0]->count / h->count;
-    float_histogram_mul(h, extrapolation(c, w, &x, is_rate));
     h->hint = RESET_GAUGE;
-    float_histogram_compact(ev->a, h);
+    float_histogram_compact(c->ev->a, h);
+    float_histogram_mul(h, extrapolation(c, w, &x, is_rate));
     *out = (struct point){ CELL_HISTOGRAM, 0, h };
     return true;
 }

@@ -286,37 +286,43 @@ bool fn_scalar(struct eval *ev, const struct frame *f, const struct promql_node 
     return ok;
 }
 
-/* The first equality of a name gives its label, and any later matcher of that name takes it away. One that only excludes values counts
- * as later wherever it stands: upstream's store has moved it to the end by then. Rules meet that, for their matchers are sorted. */
-static struct labels absent_labels(struct eval *ev, const struct promql_node *n)
+/* Orders pointers to the matchers of one selector by label name, and then by position. */
+static int by_name_and_position(const void *x, const void *y)
 {
-    struct labels ls = { NULL, 0 };
-    n = promql_unparen(n);
-    if (n->kind == NODE_MATRIX)
-        n = n->u.matrix.selector;
-    if (n->kind != NODE_SELECTOR)
-        return ls;
-    const struct matchers *ms = &n->u.selector.matchers;
-    struct str_list seen = { 0 };
-    struct str *names = arena_alloc_array(ev->a, ms->n + 1, sizeof *names);
-    seen.v = names;
+    const struct matcher *a = *(const struct matcher *const *)x, *b = *(const struct matcher *const *)y;
+    int order = str_cmp(a->name, b->name);
+    return order != 0 ? order : (a > b) - (a < b);
+}
+
+/* Returns the labels of the result of absent() and absent_over_time(). If the argument is a
+ * selector, a label is included when the last matcher for it is also its only equality matcher.
+ * The metric name is never included. */
+static struct labels absent_labels(struct eval *ev, const struct promql_node *arg)
+{
+    arg = promql_unparen(arg);
+    if (arg->kind == NODE_MATRIX)
+        arg = arg->u.matrix.selector;
+    if (arg->kind != NODE_SELECTOR)
+        return (struct labels){ 0 };
+
+    const struct matchers *ms = &arg->u.selector.matchers;
+    const struct matcher **sorted = arena_alloc_array(ev->a, ms->n, sizeof(const struct matcher *));
+    for (size_t i = 0; i < ms->n; i++)
+        sorted[i] = &ms->v[i];
+    mem_sort(sorted, ms->n, sizeof(const struct matcher *), by_name_and_position);
+
+    struct label *labels = arena_alloc_array(ev->a, ms->n, sizeof *labels);
+    size_t count = 0, equalities = 0;
     for (size_t i = 0; i < ms->n; i++) {
-        const struct matcher *m = &ms->v[i];
-        bool set = false;
-        if (str_eq(m->name, STR("__name__")))
+        const struct matcher *m = sorted[i];
+        equalities += m->op == MATCH_EQ;
+        if (i + 1 < ms->n && str_eq(sorted[i + 1]->name, m->name))
             continue;
-        for (size_t k = 0; k < seen.n; k++)
-            set |= str_eq(seen.v[k], m->name);
-        if (m->op == MATCH_EQ && !set) {
-            ls = labels_set(ev, ls, m->name, m->value);
-            names[seen.n++] = m->name;
-        } else {
-            ls = labels_drop(ev, ls, m->name);
-            if ((m->op == MATCH_NE || m->op == MATCH_NRE) && matcher_matches_value(m, STR_EMPTY))
-                names[seen.n++] = m->name;
-        }
+        if (m->op == MATCH_EQ && equalities == 1 && m->value.n > 0 && !str_eq(m->name, STR("__name__")))
+            labels[count++] = (struct label){ m->name, m->value };
+        equalities = 0;
     }
-    return ls;
+    return (struct labels){ labels, count };
 }
 
 static bool emit_absent(struct eval *ev, const struct frame *f, const struct promql_node *n, const uint8_t *any,
