@@ -25,7 +25,7 @@ struct choice {
     size_t n;
 };
 
-/* A finer block may reach over the end of a gap, and so be found twice. */
+/* Adds a block unless it has been chosen already. */
 static void take(struct choice *c, const struct known_block *b)
 {
     for (size_t i = 0; i < c->n; i++)
@@ -34,32 +34,28 @@ static void take(struct choice *c, const struct known_block *b)
     c->v[c->n++] = b;
 }
 
-static void cover(const struct known_block *v, size_t n, int64_t mint, int64_t maxt, struct choice *out)
+/* Sweeps over the time range. At each instant, the blocks of the coarsest permitted resolution
+ * that contain it are chosen. The sweep then jumps to the next instant at which that set can
+ * change: where one of those blocks ends, or where a block that is at least as coarse starts. */
+size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt, int64_t max_ms,
+                     const struct known_block **out)
 {
-    size_t same = 0;
-    while (same < n && v[same].resolution_ms == v[0].resolution_ms)
-        same++;
-    if (n == 0 || mint > maxt)
-        return;
-    int64_t open = mint; /* from here on nothing covers yet. A block within another has other samples, and is taken, too */
-    for (size_t i = 0; i < same && v[i].mint <= maxt; i++) {
-        if (v[i].maxt <= mint)
-            continue;
-        if (v[i].mint > open)
-            cover(v + same, n - same, open, v[i].mint - 1, out);
-        take(out, &v[i]);
-        open = v[i].maxt > open ? v[i].maxt : open;
-    }
-    cover(v + same, n - same, open, maxt, out);
-}
+    struct choice chosen = { out, 0 };
 
-size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt, int64_t max_ms, const struct known_block **out)
-{
-    struct choice c = { out, 0 };
-    while (n && v->resolution_ms > max_ms) {
-        v++;
-        n--;
+    for (int64_t t = mint, next; t <= maxt && t < INT64_MAX; t = next) {
+        int64_t finest_ms = INT64_MIN; /* finer blocks are hidden at t */
+        next = INT64_MAX;
+
+        for (const struct known_block *b = v; b < v + n && b->resolution_ms >= finest_ms; b++) {
+            if (b->resolution_ms > max_ms || b->maxt <= t)
+                continue;
+            int64_t boundary = b->mint > t ? b->mint : b->maxt;
+            next = boundary < next ? boundary : next;
+            if (b->mint <= t) {
+                take(&chosen, b);
+                finest_ms = b->resolution_ms;
+            }
+        }
     }
-    cover(v, n, mint, maxt, &c);
-    return c.n;
+    return chosen.n;
 }
