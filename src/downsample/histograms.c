@@ -1,78 +1,13 @@
-/* Windows of native histograms: how many, their sum, and the running total as a counter.
+/* Downsamples native histograms into three aggregates: the number of samples in each window, their
+ * sum, and a running total that continues across counter resets. Each aggregate is computed by its
+ * own pass over its input, which is the raw samples or the same aggregate at a finer resolution.
  *
  * H1  All histograms of a chunk have one schema, the coarsest of the batch, so that each can join the chunk.
  * H2  Where zero threshold or custom bounds change, the batch is cut, for the same reason.
- * H3  What is carried from window to window (total and previous histogram) moves between two arenas, so that a long series costs the
- *     memory of one window. */
+ * H3  Intermediate histograms are freed after each window, so a long series needs the memory of one window. */
 #include "downsample/downsample_int.h"
 
 #include "block/chunkenc/histogram.h"
-
-struct window {
-    struct arena arenas[2]; /* [0]: in use */
-    struct float_histogram sum, counter, previous;
-    double count;
-    bool began, in_window;
-    bool gauge;
-    int32_t schema;
-};
-
-static void window_init(struct window *w, bool gauge, int32_t schema)
-{
-    *w = (struct window){ .gauge = gauge, .schema = schema };
-    arena_init(&w->arenas[0], ARENA_NO_LIMIT);
-    arena_init(&w->arenas[1], ARENA_NO_LIMIT);
-}
-
-static void window_deinit(struct window *w)
-{
-    arena_deinit(&w->arenas[0]);
-    arena_deinit(&w->arenas[1]);
-}
-
-static void window_next(struct window *w)
-{
-    struct float_histogram counter, previous;
-    float_histogram_copy(&w->arenas[1], &w->counter, &counter);
-    float_histogram_copy(&w->arenas[1], &w->previous, &previous);
-    w->counter = counter;
-    w->previous = previous;
-    arena_reset(&w->arenas[0]);
-    struct arena was = w->arenas[0];
-    w->arenas[0] = w->arenas[1];
-    w->arenas[1] = was;
-    w->in_window = false;
-    w->count = 0;
-}
-
-static bool window_add(struct window *w, const struct float_histogram *sample)
-{
-    struct arena *a = &w->arenas[0];
-    struct histogram_notes notes = { 0 };
-    struct float_histogram h, delta;
-    bool ok = true;
-    if ((sample->schema == HISTOGRAM_SCHEMA_CUSTOM) != (w->schema == HISTOGRAM_SCHEMA_CUSTOM))
-        return false;
-    float_histogram_copy(a, sample, &h);
-    if (h.schema > w->schema)
-        float_histogram_reduce(a, &h, w->schema);
-    if (!w->began) {
-        float_histogram_copy(a, &h, &w->counter);
-    } else {
-        float_histogram_copy(a, &h, &delta);
-        if (w->gauge || !float_histogram_is_reset(a, &h, &w->previous))
-            ok = float_histogram_sub(a, &delta, &w->previous, &notes);
-        ok = ok && float_histogram_add(a, &w->counter, &delta, &notes);
-    }
-    if (w->in_window)
-        ok = ok && float_histogram_add(a, &w->sum, &h, &notes);
-    else
-        float_histogram_copy(a, &h, &w->sum);
-    w->previous = h;
-    w->began = w->in_window = true;
-    w->count++;
-    return ok;
-}
 
 /* ---- the chunk that is being made ---- */
 
@@ -90,26 +25,6 @@ static bool put(struct histogram_chunk *c, int64_t t, const struct float_histogr
         return histogram_chunk_append(c, &s, &flag);
     histogram_chunk_start(c, &s, first);
     return true;
-}
-
-static bool put_sum(struct making *m, int64_t t, struct window *w)
-{
-    w->sum.hint = RESET_GAUGE; /* a smaller sum is no reset */
-    return put(&m->sum, t, &w->sum, FLAG_GAUGE);
-}
-
-static bool put_counter(struct making *m, int64_t t, struct window *w)
-{
-    enum reset_flag first = w->gauge ? FLAG_GAUGE : w->counter.hint == RESET_YES ? FLAG_RESET : FLAG_NOT_RESET;
-    struct float_histogram h = w->counter;
-    h.hint = w->gauge ? RESET_GAUGE : RESET_UNKNOWN;
-    return put(&m->counter, t, &h, first);
-}
-
-static void widen(struct making *m, int64_t t)
-{
-    m->mint = t < m->mint ? t : m->mint;
-    m->maxt = t > m->maxt ? t : m->maxt;
 }
 
 static struct making begin(struct downsampler *d)
@@ -134,14 +49,33 @@ static bool end(struct downsampler *d, struct making *m, bool ok, struct chunk_l
     return ok;
 }
 
-/* ---- windows of any run of histograms ---- */
+/* ---- the three aggregates ---- */
 
-typedef bool window_done(struct making *m, int64_t t, struct window *w);
+/* An iterator over the windows that contain samples. */
+struct windows {
+    const struct raw_sample *v;
+    size_t n;
+    int64_t resolution_ms;
+    size_t from, to; /* the samples of the current window */
+    int64_t t;       /* the timestamp of its point */
+};
 
-static bool put_all(struct making *m, int64_t t, struct window *w)
+/* Moves to the next window and extends the time range of the chunk to it. A point is at the end of
+ * its window, but not later than the last sample. Returns false when no samples are left. */
+static bool windows_next(struct windows *w, struct making *m)
 {
-    xor_chunk_put(m->count, t, f64_bits(w->count));
-    return put_counter(m, t, w) && put_sum(m, t, w);
+    w->from = w->to;
+    if (w->from == w->n)
+        return false;
+
+    int64_t end_ms = window_end(w->v[w->from].t, w->resolution_ms), last_ms = w->v[w->n - 1].t;
+    while (w->to < w->n && w->v[w->to].t <= end_ms)
+        w->to++;
+    w->t = end_ms < last_ms ? end_ms : last_ms;
+
+    m->mint = w->t < m->mint ? w->t : m->mint;
+    m->maxt = w->t > m->maxt ? w->t : m->maxt;
+    return true;
 }
 
 static int32_t coarsest(const struct raw_sample *v, size_t n)
@@ -154,36 +88,109 @@ static int32_t coarsest(const struct raw_sample *v, size_t n)
     return schema;
 }
 
-static bool add_sample(struct window *w, const struct raw_sample *s)
+/* Returns a copy of a sample as a float histogram whose resolution is at most `schema` (H1). */
+static struct float_histogram at_schema(struct arena *a, const struct raw_sample *s, int32_t schema)
 {
     struct float_histogram h;
     if (s->h)
-        float_histogram_from_int(&w->arenas[0], s->h, &h);
-    return window_add(w, s->h ? &h : s->fh);
+        float_histogram_from_int(a, s->h, &h);
+    else
+        float_histogram_copy(a, s->fh, &h);
+
+    if (h.schema > schema && histogram_schema_is_exponential(schema))
+        float_histogram_reduce(a, &h, schema);
+    return h;
 }
 
-static bool each_window(struct making *m, const struct raw_sample *v, size_t n, int64_t resolution_ms, window_done *done, struct err *err)
+static bool fail_incompatible(struct err *err)
 {
-    struct window w;
-    int64_t end = 0;
-    bool ok = true;
-    if (n == 0)
-        return true;
-    window_init(&w, (v[0].h ? v[0].h->hint : v[0].fh->hint) == RESET_GAUGE, coarsest(v, n));
-    for (size_t i = 0; ok && i < n; i++) {
-        if (i == 0 || v[i].t > end) {
-            ok = i == 0 || done(m, end, &w);
-            if (i > 0)
-                window_next(&w);
-            end = window_end(v[i].t, resolution_ms);
-            end = end < v[n - 1].t ? end : v[n - 1].t;
-            widen(m, end);
-        }
-        ok = ok && add_sample(&w, &v[i]);
+    return err_set(err, ERR_CORRUPT, "histograms of one series do not go together");
+}
+
+/* Writes the number of raw samples in each window. An input is either a histogram, which counts as
+ * one, or the count of a finer window. */
+static void write_counts(struct making *m, struct windows w)
+{
+    while (windows_next(&w, m)) {
+        double count = 0;
+        for (const struct raw_sample *s = &w.v[w.from]; s < &w.v[w.to]; s++)
+            count += s->h || s->fh ? 1 : f64_from_bits(s->v);
+        xor_chunk_put(m->count, w.t, f64_bits(count));
     }
-    ok = ok && done(m, end, &w);
-    window_deinit(&w);
-    return ok || err_set(err, ERR_CORRUPT, "histograms of one series do not go together");
+}
+
+static bool write_sums(struct making *m, struct windows w, struct err *err)
+{
+    int32_t schema = coarsest(w.v, w.n);
+    struct histogram_notes notes = { 0 };
+    struct arena arena;
+    bool ok = true;
+    arena_init(&arena, ARENA_NO_LIMIT);
+
+    while (ok && windows_next(&w, m)) {
+        struct float_histogram sum = at_schema(&arena, &w.v[w.from], schema);
+        for (size_t i = w.from + 1; ok && i < w.to; i++) {
+            const struct float_histogram h = at_schema(&arena, &w.v[i], schema);
+            ok = float_histogram_add(&arena, &sum, &h, &notes);
+        }
+        sum.hint = RESET_GAUGE; /* a smaller sum is not a reset */
+        ok = ok && put(&m->sum, w.t, &sum, FLAG_GAUGE);
+        arena_reset(&arena);
+    }
+
+    arena_deinit(&arena);
+    return ok || fail_incompatible(err);
+}
+
+/* Adds to *total the change from sample v[from - 1] to sample v[to - 1]. A counter starts from
+ * zero again after a reset. Returns false if the histograms are incompatible. */
+static bool add_changes(struct arena *a, struct float_histogram *total, const struct raw_sample *v,
+                        size_t from, size_t to, int32_t schema)
+{
+    struct histogram_notes notes = { 0 };
+    struct float_histogram before = at_schema(a, &v[from - 1], schema);
+
+    for (size_t i = from; i < to; i++) {
+        const struct float_histogram now = at_schema(a, &v[i], schema);
+        struct float_histogram change; /* a copy, because subtraction may work in place */
+        float_histogram_copy(a, &now, &change);
+        bool restarted = now.hint != RESET_GAUGE && float_histogram_is_reset(a, &now, &before);
+        if (!restarted && !float_histogram_sub(a, &change, &before, &notes))
+            return false;
+        if (!float_histogram_add(a, total, &change, &notes))
+            return false;
+        before = now;
+    }
+    return true;
+}
+
+static bool write_totals(struct making *m, struct windows w, struct err *err)
+{
+    if (w.n == 0)
+        return true;
+
+    /* The total of one window is read while that of the next is built, so two arenas alternate. */
+    struct arena arenas[2];
+    arena_init(&arenas[0], ARENA_NO_LIMIT);
+    arena_init(&arenas[1], ARENA_NO_LIMIT);
+    int32_t schema = coarsest(w.v, w.n);
+    struct float_histogram total = at_schema(&arenas[1], &w.v[0], schema);
+    bool gauge = total.hint == RESET_GAUGE, ok = true;
+
+    for (size_t turn = 0; ok && windows_next(&w, m); turn ^= 1) {
+        const struct float_histogram carried = total;
+        arena_reset(&arenas[turn]);
+        float_histogram_copy(&arenas[turn], &carried, &total);
+        ok = add_changes(&arenas[turn], &total, w.v, w.from > 0 ? w.from : 1, w.to, schema);
+
+        enum reset_flag flag = total.hint == RESET_YES ? FLAG_RESET : FLAG_NOT_RESET;
+        total.hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
+        ok = ok && put(&m->counter, w.t, &total, gauge ? FLAG_GAUGE : flag);
+    }
+
+    arena_deinit(&arenas[0]);
+    arena_deinit(&arenas[1]);
+    return ok || fail_incompatible(err);
 }
 
 /* ---- raw samples ---- */
@@ -213,7 +220,9 @@ bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size
         for (to = from + 1; to < n && goes_on(&v[to - 1], &v[to]);)
             to++;
         struct making m = begin(d);
-        ok = each_window(&m, v + from, to - from, d->to_ms, put_all, err);
+        const struct windows windows = { .v = v + from, .n = to - from, .resolution_ms = d->to_ms };
+        write_counts(&m, windows);
+        ok = write_sums(&m, windows, err) && write_totals(&m, windows, err);
         ok = end(d, &m, ok, out, err);
     }
     return ok;
@@ -236,23 +245,10 @@ static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t 
     return s->n == 0 || check_room(s->v[0].t, s->v[s->n - 1].t, s->n, d->to_ms, err);
 }
 
-/* Counts of histograms, added up by window. */
-static void put_counts(struct making *m, const struct raw_samples *s, int64_t resolution_ms)
+/* Returns the windows of the samples that read_part() has read. */
+static struct windows part_windows(const struct downsampler *d)
 {
-    int64_t end = 0;
-    double count = 0;
-    for (size_t i = 0; i < s->n; i++) {
-        if (i == 0 || s->v[i].t > end) {
-            if (i > 0)
-                xor_chunk_put(m->count, end, f64_bits(count));
-            count = 0;
-            end = window_end(s->v[i].t, resolution_ms);
-            end = end < s->v[s->n - 1].t ? end : s->v[s->n - 1].t;
-        }
-        count += f64_from_bits(s->v[i].v);
-    }
-    if (s->n)
-        xor_chunk_put(m->count, end, f64_bits(count));
+    return (struct windows){ .v = d->samples.v, .n = d->samples.n, .resolution_ms = d->to_ms };
 }
 
 /* Chunks whose histograms can join one: those that histograms_from_raw() cut stay apart. */
@@ -275,11 +271,11 @@ static bool join_aggregates(struct downsampler *d, const struct aggr_chunk *v, s
                             struct err *err)
 {
     struct making m = begin(d);
-    bool ok = read_part(d, v, n, AGGR_COUNTER, arena, err) && each_window(&m, d->samples.v, d->samples.n, d->to_ms, put_counter, err) &&
-              read_part(d, v, n, AGGR_SUM, arena, err) && each_window(&m, d->samples.v, d->samples.n, d->to_ms, put_sum, err) &&
+    bool ok = read_part(d, v, n, AGGR_COUNTER, arena, err) && write_totals(&m, part_windows(d), err) &&
+              read_part(d, v, n, AGGR_SUM, arena, err) && write_sums(&m, part_windows(d), err) &&
               read_part(d, v, n, AGGR_COUNT, arena, err);
     if (ok)
-        put_counts(&m, &d->samples, d->to_ms);
+        write_counts(&m, part_windows(d));
     return end(d, &m, ok, out, err);
 }
 
