@@ -1,8 +1,9 @@
-/* What a plain scalar means: the YAML 1.1 rules as go-yaml v2 applies them (its resolve.go).
+/* Determines the type of a plain scalar. The rules are those of YAML 1.1 with the differences that
+ * Prometheus and Alertmanager configurations rely on: integers may have the prefixes 0x, 0o, 0b or
+ * 0, and sexagesimal numbers such as 12:30 are strings.
  *
- * The first byte is a hint and decides which forms are tried at all: '.' floats; digits and signs timestamps, integers
- * (Go's base 0: 0x, 0o, 0b, a leading 0 for octal; underscores anywhere), floats; a few letters and ~ the words of the
- * table; everything else is a string. Sexagesimal numbers are strings on purpose. */
+ * The keywords, the timestamps and the numbers do not overlap. Each is tried in turn, and a scalar
+ * that is none of them is a string. */
 #include "yaml/doc.h"
 
 #include "base/clock.h"
@@ -102,61 +103,51 @@ static bool is_timestamp(struct str s)
     return (!zoned || parse_zone(&s)) && s.n == 0;
 }
 
-/* Decimal ones only: not in hex, and not inf. */
-static void resolve_float(struct str text, struct yaml_node *out)
+/* Fills *out if text is a number, and leaves it unchanged otherwise. An integer that does not fit
+ * into 64 bits is a float. */
+static void parse_number(struct str text, struct yaml_node *out)
 {
+    if (text.n > PLAIN_NUMBER_MAX)
+        return;
+
+    /* Underscores group digits, except at the start and in a number that starts with a point. */
+    char compact[PLAIN_NUMBER_MAX];
+    struct str number = str_of(compact, 0);
+    bool grouped = text.p[0] != '_' && text.p[0] != '.', decimal = true;
+    for (size_t i = 0; i < text.n; i++) {
+        char c = text.p[i];
+        if (c == '_' && grouped)
+            continue;
+        compact[number.n++] = c;
+        decimal &= ascii_is_digit(c) || str_find_byte(STR("+-.eE"), c) != STR_NPOS;
+    }
+
+    int64_t i;
+    uint64_t u;
     double f;
-    if (str_trim_set(text, STR("0123456789+-.eE")).n == 0 && num_parse_f64(text, &f, NULL)) {
+    if (num_parse_i64(number, 0, &i)) {
+        out->kind = YAML_INT;
+        out->i = i;
+        out->f = (double)i;
+    } else if (num_parse_u64(number, 0, &u)) {
+        out->kind = YAML_INT;
+        out->is_u64 = true;
+        out->u = u;
+        out->f = (double)u;
+    } else if (decimal && num_parse_f64(number, &f, NULL)) {
         out->kind = YAML_FLOAT;
         out->f = f;
     }
 }
 
-static void resolve_number(struct str text, struct yaml_node *out)
-{
-    if (is_timestamp(text)) {
-        out->kind = YAML_TIMESTAMP;
-        return;
-    }
-    char digits[PLAIN_NUMBER_MAX];
-    size_t n = 0;
-    if (text.n > sizeof digits)
-        return;
-    for (size_t i = 0; i < text.n; i++)
-        if (text.p[i] != '_')
-            digits[n++] = text.p[i];
-    struct str plain = str_of(digits, n);
-    if (num_parse_i64(plain, 0, &out->i)) {
-        out->kind = YAML_INT;
-        out->f = (double)out->i;
-    } else if (num_parse_u64(plain, 0, &out->u)) {
-        out->kind = YAML_INT;
-        out->is_u64 = true;
-        out->f = (double)out->u;
-    } else {
-        resolve_float(plain, out);
-    }
-}
-
 void yaml_resolve(struct str text, struct yaml_node *out)
 {
-    out->kind = YAML_STRING;
-    if (text.n == 0) {
-        out->kind = YAML_NULL;
-        return;
-    }
-    char hint = text.p[0];
-    bool number = hint == '+' || hint == '-' || ascii_is_digit(hint);
-    if (!number && !str_contains(STR("yYnNtTfFoO~."), str_of(&hint, 1)))
-        return;
-    const struct word *word = find_word(text);
-    if (word) {
-        out->kind = word->kind;
-        out->b = word->b;
-        out->f = word->f;
-    } else if (number) {
-        resolve_number(text, out);
-    } else if (hint == '.') {
-        resolve_float(text, out);
-    }
+    const struct word *word = find_word(text.n > 0 ? text : STR("~"));
+
+    out->kind = word ? word->kind : is_timestamp(text) ? YAML_TIMESTAMP : YAML_STRING;
+    out->b = word && word->b;
+    out->f = word ? word->f : 0;
+    out->is_u64 = false;
+    if (out->kind == YAML_STRING)
+        parse_number(text, out);
 }
