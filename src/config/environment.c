@@ -1,38 +1,21 @@
+/* Substitutes environment variables in configuration values.
+ *
+ * The text is consumed from the left. Each dollar sign begins one of these forms:
+ *
+ *   ${name}   The name is everything up to the next closing brace. "${}" yields nothing.
+ *   ${        If no closing brace follows, these two bytes are dropped.
+ *   $1, $*    A digit or one of the shell's special parameters is a name of one byte.
+ *   $name     The name is the longest run of letters, digits and underscores.
+ *   $         Any other dollar sign is ordinary text.
+ *
+ * The name "$" always has the value "$", which makes "$$" the escape for a dollar sign. */
 #include "config/environment.h"
 
-#define NAME_MAX_BYTES 256 /* longer names are not set */
+#define NAME_MAX_BYTES 256 /* A name of this length or more counts as unset. */
+#define ONE_BYTE_NAMES STR("0123456789!#$*-?@")
 
-static bool is_name_byte(char c)
-{
-    return ascii_is_alnum(c) || c == '_';
-}
-
-static bool is_special(char c)
-{
-    return ascii_is_digit(c) || str_find_byte(STR("*#$@!?-"), c) != STR_NPOS;
-}
-
-/* The name behind a dollar, and how many bytes it takes there. No name but bytes: bad syntax, which is dropped. */
-static struct str read_name(struct str s, size_t *width)
-{
-    if (s.p[0] == '{') {
-        if (s.n > 2 && is_special(s.p[1]) && s.p[2] == '}') {
-            *width = 3;
-            return str_sub(s, 1, 1);
-        }
-        size_t end = str_find_byte(s, '}');
-        *width = end == STR_NPOS ? 1 : end + 1;
-        return end == STR_NPOS ? STR_EMPTY : str_sub(s, 1, end - 1);
-    }
-    size_t n = is_special(s.p[0]);
-    while (!is_special(s.p[0]) && n < s.n && is_name_byte(s.p[n]))
-        n++;
-    *width = n;
-    return str_sub(s, 0, n);
-}
-
-static void expand_one(struct str name, struct str (*environment)(const char *name), struct notices *notices,
-                       struct buf *out)
+static void append_value(struct str name, struct str (*environment)(const char *name),
+                         struct notices *notices, struct buf *out)
 {
     char text[NAME_MAX_BYTES];
     if (str_eq(name, STR("$"))) {
@@ -51,23 +34,36 @@ static void expand_one(struct str name, struct str (*environment)(const char *na
     buf_str(out, value);
 }
 
-void environment_expand(struct str text, struct str (*environment)(const char *name), struct notices *notices,
-                        struct buf *out)
+void environment_expand(struct str text, struct str (*environment)(const char *name),
+                        struct notices *notices, struct buf *out)
 {
-    while (text.n) {
-        size_t dollar = str_find_byte(text, '$');
-        if (dollar == STR_NPOS || dollar + 1 == text.n) {
-            buf_str(out, text);
-            return;
+    /* Knowing the last closing brace keeps the scan linear when many braces are left open. */
+    size_t last_brace = str_rfind_byte(text, '}');
+
+    for (size_t at = 0; at < text.n;) {
+        char byte = text.p[at++];
+        if (byte != '$' || at == text.n) {
+            buf_byte(out, byte);
+            continue;
         }
-        buf_str(out, str_sub(text, 0, dollar));
-        text = str_from(text, dollar + 1);
-        size_t width;
-        struct str name = read_name(text, &width);
-        if (name.n)
-            expand_one(name, environment, notices, out);
-        else if (width == 0)
-            buf_byte(out, '$');
-        text = str_from(text, width);
+
+        struct str name = str_sub(text, at, 0);
+        if (text.p[at] == '{') {
+            at++;
+            if (last_brace != STR_NPOS && last_brace >= at) {
+                name = str_sub(text, at, str_find_byte(str_from(text, at), '}'));
+                at += name.n + 1;
+            }
+        } else if (str_find_byte(ONE_BYTE_NAMES, text.p[at]) != STR_NPOS) {
+            name = str_sub(text, at++, 1);
+        } else {
+            for (; at < text.n && (ascii_is_alnum(text.p[at]) || text.p[at] == '_'); at++)
+                name.n++;
+            if (name.n == 0)
+                buf_byte(out, '$');
+        }
+
+        if (name.n > 0)
+            append_value(name, environment, notices, out);
     }
 }

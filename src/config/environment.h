@@ -1,4 +1,4 @@
-/* $NAME and ${NAME} in texts, as Go's os.Expand reads them. */
+/* Substitution of $NAME and ${NAME}, with the syntax that Prometheus accepts in external labels. */
 #ifndef TOCSIN_CONFIG_ENVIRONMENT_H
 #define TOCSIN_CONFIG_ENVIRONMENT_H
 
@@ -6,8 +6,11 @@
 #include "base/str.h"
 #include "yaml/notice.h"
 
-/* Appends `text` with its variables replaced; $$ is a dollar. One that is not set, or empty, becomes nothing and a notice.
- * `environment` NULL: nothing is set. */
+/* Appends text to out, with each variable replaced by the value that environment returns for it.
+ *
+ * "$$" yields one dollar sign. A variable that is unset or empty yields nothing and adds a warning
+ * to notices. If environment is NULL, all variables are unset. The function cannot fail, keeps no
+ * pointer, and may be called on any thread on which environment may be called. */
 void environment_expand(struct str text, struct str (*environment)(const char *name), struct notices *notices,
                         struct buf *out);
 
