@@ -1,9 +1,9 @@
 /* Composing: libyaml's events into a tree of shared, immutable nodes.
  *
- * A node is made once; an alias is the same node again. What aliases would expand to is counted, not built: every node
- * knows the number of decode steps that it stands for, the document sums those up with the part that aliases caused, and
- * past go-yaml's ratio (99 % for small documents, falling to 10 % for large ones) parsing ends. Merged mappings are the
- * one thing that is copied (their pairs, not their nodes), and are counted the same way.
+ * Each node is built once, and an alias is another pointer to the same node. Code that walks the
+ * tree still visits that node once per alias, so every node records the size of its subtree with
+ * all aliases expanded. Each alias is charged that size against a budget for the document, and
+ * parsing fails when the budget is spent. A merge copies pairs and is charged for them too.
  *
  * Bounds: YAML_BYTES_MAX of text, YAML_NODES_MAX nodes, YAML_DEPTH_MAX levels (recursion follows nesting), an arena
  * limit in proportion to the text. libyaml's own queue is bounded by the text. Only the first document is read. */
@@ -27,13 +27,15 @@
  * put right by its style. */
 #define ESCAPE_MARK STR("\xEF\xB7\x90")
 
-/* go-yaml's bounds for alias expansion. */
-#define ALIAS_STEPS_LOW  400000.0
-#define ALIAS_STEPS_HIGH 4000000.0
+/* The number of nodes that aliases may add grows with the length of the text, up to a fixed limit.
+ * The values are large enough for the files that Prometheus and Alertmanager load. */
+#define ALIAS_NODES_BASE     1000
+#define ALIAS_NODES_PER_BYTE 50
+#define ALIAS_NODES_MAX      1250000
 
 struct composed {
     struct yaml_node node; /* first: a node pointer is a composed pointer */
-    uint64_t steps;        /* decode steps of the whole subtree, aliases expanded */
+    uint64_t size;         /* nodes in the subtree, with aliases expanded */
     bool open;             /* still being composed: an alias to it would contain itself */
 };
 
@@ -53,7 +55,7 @@ struct composer {
     struct item *items;
     size_t items_count, items_capacity;
     uint64_t nodes;
-    double steps, alias_steps;
+    uint64_t alias_budget; /* nodes that aliases and merges may still add */
     uint32_t next_group;
     unsigned depth;
     bool merges_yield; /* to the keys that a mapping has itself */
@@ -62,22 +64,22 @@ struct composer {
 
 static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out);
 
-/* go-yaml's reading of libyaml's marks: scanner errors are one line further than their mark says. */
+/* Reports the error at which libyaml stopped. err->line and err->column are the true position.
+ *
+ * The message carries the line number that Prometheus prints for the same file. That number is
+ * absent for the first line, and it is one too low for an error in the grammar. */
 static bool fail_syntax(struct composer *c)
 {
-    const yaml_parser_t *p = &c->parser;
-    size_t line = 0;
-    if (p->error == YAML_MEMORY_ERROR)
-        return err_set(c->err, ERR_LIMIT, "yaml: out of memory");
-    if (p->problem_mark.line != 0)
-        line = p->problem_mark.line + (p->error == YAML_SCANNER_ERROR ? 1 : 0);
-    else if (p->context_mark.line != 0)
-        line = p->context_mark.line;
-    const char *problem = p->problem ? p->problem : "unknown problem parsing YAML content";
-    uint32_t at = (uint32_t)p->problem_mark.line + 1, column = (uint32_t)p->problem_mark.column + 1;
-    if (line != 0)
-        return err_set_at(c->err, ERR_INVALID, at, column, "yaml: line %zu: %s", line, problem);
-    return err_set_at(c->err, ERR_INVALID, at, column, "yaml: %s", problem);
+    const yaml_parser_t *parser = &c->parser;
+    uint32_t line = (uint32_t)parser->problem_mark.line + 1;
+    uint32_t column = (uint32_t)parser->problem_mark.column + 1;
+
+    /* libyaml describes every error except a failed allocation. */
+    err_set_at(c->err, ERR_INVALID, line, column, "%s",
+               parser->problem ? parser->problem : "out of memory");
+    if (line > 1)
+        err_wrap(c->err, "line %u", parser->error == YAML_PARSER_ERROR ? line - 1 : line);
+    return err_wrap(c->err, "yaml");
 }
 
 /* go-yaml parses a document completely before it looks at what it means. */
@@ -104,28 +106,13 @@ static bool next_event(struct composer *c, yaml_event_t *ev)
     return yaml_parser_parse(&c->parser, ev) ? true : fail_syntax(c);
 }
 
-static double alias_ratio_allowed(double steps)
+/* Takes nodes from the alias budget. The budget also keeps subtree sizes from overflowing. */
+static bool charge_alias(struct composer *c, uint64_t nodes)
 {
-    if (steps <= ALIAS_STEPS_LOW)
-        return 0.99;
-    if (steps >= ALIAS_STEPS_HIGH)
-        return 0.10;
-    return 0.99 - 0.89 * ((steps - ALIAS_STEPS_LOW) / (ALIAS_STEPS_HIGH - ALIAS_STEPS_LOW));
-}
-
-/* Another `n` decode steps because of an alias. */
-static bool count_alias(struct composer *c, uint64_t n)
-{
-    c->steps += (double)n;
-    c->alias_steps += (double)n;
-    if (c->alias_steps > 100 && c->steps > 1000 && c->alias_steps / c->steps > alias_ratio_allowed(c->steps))
+    if (nodes > c->alias_budget)
         return fail_limit(c, "document contains excessive aliasing");
+    c->alias_budget -= nodes;
     return true;
-}
-
-static uint64_t add_steps(uint64_t a, uint64_t b)
-{
-    return a > UINT64_MAX - b ? UINT64_MAX : a + b;
 }
 
 static const struct composed *whole_of(const struct yaml_node *node)
@@ -146,8 +133,7 @@ static struct composed *new_node(struct composer *c, const yaml_event_t *ev)
     }
     n->node.line = (uint32_t)ev->start_mark.line + 1;
     n->node.column = (uint32_t)ev->start_mark.column + 1;
-    n->steps = 1;
-    c->steps += 1;
+    n->size = 1;
     return n;
 }
 
@@ -214,7 +200,7 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
         return *out && object_later(c, &(*out)->node, "yaml: anchor '%.*s' value contains itself", STR_ARG(name));
     }
     *out = n;
-    return count_alias(c, add_steps(n->steps, 1));
+    return charge_alias(c, n->size);
 }
 
 static bool decode_binary(struct composer *c, struct yaml_node *n)
@@ -331,7 +317,7 @@ static bool compose_sequence(struct composer *c, const yaml_event_t *start, stru
         if (!child)
             break;
         push_item(c, NULL, child, 0);
-        n->steps = add_steps(n->steps, child->steps);
+        n->size += child->size;
     }
     n->open = false;
     n->node.n = c->items_count - base;
@@ -362,8 +348,8 @@ static bool merge_mapping(struct composer *c, struct composed *n, const struct y
         push_item(c, whole_of(pair->key), whole_of(pair->value), base + pair->group);
     }
     c->next_group = base + highest + 1;
-    n->steps = add_steps(n->steps, whole_of(from)->steps);
-    return count_alias(c, from->n);
+    n->size += whole_of(from)->size;
+    return charge_alias(c, from->n);
 }
 
 static bool merge(struct composer *c, struct composed *n, const struct yaml_node *value)
@@ -415,7 +401,7 @@ static bool compose_pair(struct composer *c, struct composed *n, bool *end)
     if (is_merge_key(&key->node, plain))
         return merge(c, n, &value->node);
     push_item(c, key, value, 0);
-    n->steps = add_steps(n->steps, add_steps(key->steps, value->steps));
+    n->size += key->size + value->size;
     return true;
 }
 
@@ -524,6 +510,9 @@ static bool parse(struct yaml_doc *doc, struct str text, bool merges_yield, stru
     if (text.n > YAML_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "yaml: document is larger than %d bytes", YAML_BYTES_MAX);
     struct composer c = { .arena = &doc->arena, .err = err, .next_group = 1, .merges_yield = merges_yield };
+    c.alias_budget = ALIAS_NODES_BASE + (uint64_t)text.n * ALIAS_NODES_PER_BYTE;
+    if (c.alias_budget > ALIAS_NODES_MAX)
+        c.alias_budget = ALIAS_NODES_MAX;
     if (!yaml_parser_initialize(&c.parser))
         return err_set(err, ERR_LIMIT, "yaml: out of memory");
     struct buf marked = { 0 };

@@ -223,51 +223,41 @@ static void depth_and_size_are_bounded(void **state)
     assert_string_equal(err.text, "yaml: document is larger than 16777216 bytes");
 }
 
-/* A list of an anchor and its aliases. */
-static enum err_code with_aliases(const char *open, const char *item, const char *close, const char *alias,
-                                  size_t aliases)
+/* Parses a list that holds an anchored collection of `items` items and `aliases` aliases to it. */
+static enum err_code with_aliases(const char *open, const char *item, const char *close,
+                                  size_t items, size_t aliases)
 {
     struct buf text = { 0 };
     struct err err;
     buf_printf(&text, "[&a %s", open);
-    for (size_t i = 0; i < 10; i++)
+    for (size_t i = 0; i < items; i++)
         buf_c(&text, item);
     buf_c(&text, close);
     for (size_t i = 0; i < aliases; i++)
-        buf_printf(&text, ", %s", alias);
+        buf_c(&text, ",*a");
     buf_byte(&text, ']');
     return verdict(&text, &err);
 }
 
-/* An alias is a step and those of its node; a merge one more for each pair. */
-static void aliases_may_cause_99_of_100_steps(void **state)
+/* The expected values are calculated from the budget of 1,000 nodes plus 50 per byte. */
+static void alias_budget_grows_with_the_text(void **state)
 {
     (void)state;
-    assert_int_equal(with_aliases("[", "x,", "]", "*a", 99), ERR_NONE); /* 12 nodes, 12 steps each */
-    assert_int_equal(with_aliases("[", "x,", "]", "*a", 100), ERR_LIMIT);
-    assert_int_equal(with_aliases("{", "x: y,", "}", "*a", 99), ERR_NONE);
-    assert_int_equal(with_aliases("{", "x: y,", "}", "*a", 100), ERR_LIMIT);
-    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", "*a", 102),
-                     ERR_NONE); /* 24 nodes and 10 pairs, 23 steps each */
-    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", "*a", 103), ERR_LIMIT);
+
+    /* 505 bytes allow 26,250 nodes. An alias costs 250, and its own three bytes allow 150. */
+    assert_int_equal(with_aliases("[", "x,", "]", 249, 262), ERR_NONE);
+    assert_int_equal(with_aliases("[", "x,", "]", 249, 263), ERR_LIMIT);
+
+    /* 513 bytes allow 26,650 nodes. The merge costs 100, and an alias costs 202 and allows 150. */
+    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", 100, 510), ERR_NONE);
+    assert_int_equal(with_aliases("{<<: {", "x: y,", "}}", 100, 511), ERR_LIMIT);
 }
 
-/* 520,000 of 545,000 steps are just below what is allowed there, 95.4 %. */
-static void the_larger_a_document_the_smaller_the_part_of_aliases(void **state)
+static void alias_budget_has_a_fixed_limit(void **state)
 {
     (void)state;
-    for (size_t aliases = 52; aliases <= 53; aliases++) {
-        struct buf text = { 0 };
-        struct err err;
-        buf_c(&text, "[&a [");
-        for (size_t i = 0; i < 9998; i++)
-            buf_c(&text, "x,");
-        buf_c(&text, "]");
-        for (size_t i = 0; i < 15000 + aliases; i++)
-            buf_c(&text, i < 15000 ? ",x" : ",*a");
-        buf_c(&text, "]");
-        assert_int_equal(verdict(&text, &err), aliases == 52 ? ERR_NONE : ERR_LIMIT);
-    }
+    assert_int_equal(with_aliases("[", "x,", "]", 24999, 50), ERR_NONE); /* 1,250,000 nodes */
+    assert_int_equal(with_aliases("[", "x,", "]", 24999, 51), ERR_LIMIT);
 }
 
 static void only_scalars_of_mappings_are_keys(void **state)
@@ -293,8 +283,8 @@ int main(void)
         cmocka_unit_test(an_apostrophe_may_be_escaped_in_double_quotes),
         cmocka_unit_test(a_slash_may_not_be_escaped_in_double_quotes),
         cmocka_unit_test(depth_and_size_are_bounded),
-        cmocka_unit_test(aliases_may_cause_99_of_100_steps),
-        cmocka_unit_test(the_larger_a_document_the_smaller_the_part_of_aliases),
+        cmocka_unit_test(alias_budget_grows_with_the_text),
+        cmocka_unit_test(alias_budget_has_a_fixed_limit),
         cmocka_unit_test(only_scalars_of_mappings_are_keys),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
