@@ -150,39 +150,34 @@ struct zone_offset go_time_offset(const struct go_time *t)
     return o;
 }
 
-static void write_int(struct buf *b, int64_t v, size_t width)
+/* Writes a number with at least `digits` digits. A minus sign does not count as a digit. */
+static void write_int(struct buf *b, int64_t value, size_t digits)
 {
-    if (v < 0)
-        buf_byte(b, '-');
-    uint64_t magnitude = v < 0 ? 0 - (uint64_t)v : (uint64_t)v;
-    size_t digits = 1;
-    for (uint64_t rest = magnitude; rest >= 10; rest /= 10)
-        digits++;
-    if (digits < width)
-        buf_fill(b, '0', width - digits);
-    buf_u64(b, magnitude);
+    buf_printf(b, "%.*lld", (int)digits, (long long)value);
 }
 
-static void write_offset(struct buf *b, const struct layout_chunk *chunk, int32_t offset_s)
+/* Writes an offset from UTC with the fields that the layout element has.
+ *
+ * The leading sign is that of the whole minutes. An offset of less than a minute west of UTC
+ * therefore carries its sign on the seconds, as it does in the output of Go programs. */
+static void write_offset(struct buf *b, const struct layout_chunk *chunk, int offset_s)
 {
     if (chunk->z && offset_s == 0) {
         buf_byte(b, 'Z');
         return;
     }
-    int32_t minutes = offset_s / 60; /* towards zero, so the sign of less than a minute is lost, as in Go */
-    bool negative = minutes < 0;
-    buf_byte(b, negative ? '-' : '+');
-    minutes = negative ? -minutes : minutes;
-    write_int(b, minutes / 60, 2);
-    if (chunk->colon)
-        buf_byte(b, ':');
-    if (chunk->minutes)
-        write_int(b, minutes % 60, 2);
-    if (!chunk->seconds)
-        return;
-    if (chunk->colon)
-        buf_byte(b, ':');
-    write_int(b, (negative ? -offset_s : offset_s) % 60, 2);
+
+    bool west = offset_s <= -60;
+    int64_t distance_s = west ? -(int64_t)offset_s : offset_s;
+    const int64_t fields[] = { distance_s / 3600, distance_s / 60 % 60, distance_s % 60 };
+    size_t count = chunk->seconds ? 3 : chunk->minutes ? 2 : 1;
+
+    buf_byte(b, west ? '-' : '+');
+    for (size_t i = 0; i < count; i++) {
+        if (i > 0 && chunk->colon)
+            buf_byte(b, ':');
+        write_int(b, fields[i], 2);
+    }
 }
 
 static void write_zone_name(struct buf *b, const struct zone_offset *o)
@@ -194,23 +189,22 @@ static void write_zone_name(struct buf *b, const struct zone_offset *o)
         write_offset(b, &plain, o->offset_s);
 }
 
-static void write_fraction(struct buf *b, const struct layout_chunk *chunk, int32_t ns)
+/* Writes a fraction of a second, truncated to the digits of the layout element. The ".999" form
+ * omits trailing zeros, and it omits the decimal point too if no digit remains. */
+static void write_fraction(struct buf *b, const struct layout_chunk *chunk, int64_t ns)
 {
-    bool trim = chunk->element == LAYOUT_FRACTION_9;
-    if (trim && ns == 0)
-        return;
-    size_t from = b->n;
-    buf_byte(b, chunk->point);
-    write_int(b, ns, 9);
-    size_t n = from + 1 + (chunk->digits < 9 ? chunk->digits : 9);
-    if (trim) {
-        while (n > from + 1 && b->p[n - 1] == '0')
-            n--;
-        if (n == from + 1)
-            n--;
+    bool omit_zeros = chunk->element == LAYOUT_FRACTION_9;
+    int64_t fraction = ns;
+    size_t digits = 9;
+    while (digits > chunk->digits || (omit_zeros && digits > 0 && fraction % 10 == 0)) {
+        fraction /= 10;
+        digits--;
     }
-    if (!b->overflow)
-        buf_truncate(b, n);
+
+    if (digits > 0) {
+        buf_byte(b, chunk->point);
+        write_int(b, fraction, digits);
+    }
 }
 
 static void write_element(struct buf *b, const struct layout_chunk *chunk, const struct civil *c,
