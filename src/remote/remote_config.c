@@ -2,6 +2,7 @@
 #include "remote/remote_config.h"
 
 #include "base/map.h"
+#include "base/utf8.h"
 #include "http/config_types.h"
 #include "model/config_types.h"
 #include "model/relabel_config.h"
@@ -270,24 +271,35 @@ static const struct bind otlp_fields[] = {
     OTLP(BIND_BOOL, label_name_preserve_multiple_underscores, "Do not merge underscores.", .fallback = "true"),
 };
 
-/* Trims the names in place and gathers what is wrong with them, a line each. */
-static void sanitize(struct binding *b, struct str_list *list, const char *adjective, struct buf *wrong)
+/* Returns a copy of the list, in the arena, without white space around its names. */
+static struct str_list trim_names(struct arena *arena, struct str_list names)
 {
+    if (names.n == 0)
+        return names;
+    struct str *trimmed = arena_alloc_array(arena, names.n, sizeof *trimmed);
+    for (size_t i = 0; i < names.n; i++)
+        trimmed[i] = utf8_trim(names.v[i]);
+    return (struct str_list){ trimmed, names.n };
+}
+
+/* Fails if a name is empty or repeated. The error has one line for each such name. `use` says what
+ * the list does to the attributes: they are "promoted" or "ignored". */
+static bool check_attribute_names(struct str_list names, const char *use, struct err *err)
+{
+    struct buf lines = { .limit_bytes = ERR_TEXT_MAX };
     struct map seen = { 0 };
-    struct str *v = arena_alloc_array(b->arena, list->n, sizeof *v);
-    for (size_t i = 0; i < list->n; i++) {
-        v[i] = list->v[i];
-        struct str name = str_trim(v[i]);
-        const char *between = wrong->n ? "\n" : "";
-        if (name.n == 0)
-            buf_printf(wrong, "%sempty %s OTel resource attribute", between, adjective);
-        else if (map_put(&seen, name, v))
-            buf_printf(wrong, "%sduplicated %s OTel resource attribute %s", between, adjective, bind_quote(name).text);
-        else
-            v[i] = name;
+    for (const struct str *name = names.v; names.n > 0; name++, names.n--) {
+        if (name->n == 0)
+            buf_printf(&lines, "empty %s OTel resource attribute\n", use);
+        else if (map_put(&seen, *name, &seen))
+            buf_printf(&lines, "duplicated %s OTel resource attribute %s\n", use,
+                       bind_quote(*name).text);
     }
+
+    bool ok = lines.n == 0 || err_set(err, ERR_INVALID, "%.*s", STR_ARG(str_trim(buf_view(&lines))));
     map_deinit(&seen);
-    *list = (struct str_list){ list->v ? v : NULL, list->n };
+    buf_deinit(&lines);
+    return ok;
 }
 
 static bool otlp_check(struct binding *b, void *object, struct err *err)
@@ -301,15 +313,11 @@ static bool otlp_check(struct binding *b, void *object, struct err *err)
     if (!all && c->ignore_resource_attributes.n)
         return err_set(err, ERR_INVALID,
                        "'ignore_resource_attributes' cannot be configured unless 'promote_all_resource_attributes' is true");
-    struct buf wrong = { 0 };
-    sanitize(b, all ? &c->ignore_resource_attributes : &c->promote_resource_attributes, all ? "ignored" : "promoted",
-             &wrong);
-    bool ok = wrong.n == 0;
-    if (!ok)
-        err_set(err, ERR_INVALID, "invalid '%s_resource_attributes': %.*s", all ? "ignore" : "promote",
-                STR_ARG(buf_view(&wrong)));
-    buf_deinit(&wrong);
-    return ok;
+
+    struct str_list *names = all ? &c->ignore_resource_attributes : &c->promote_resource_attributes;
+    *names = trim_names(b->arena, *names);
+    return check_attribute_names(*names, all ? "ignored" : "promoted", err) ||
+           err_wrap(err, "invalid '%s_resource_attributes'", all ? "ignore" : "promote");
 }
 
 const struct bind_type otlp_config_bind =
