@@ -93,27 +93,21 @@ void block_release(struct block *b)
 
 /* ---- deletion ---- */
 
-/* Adds the intervals of all series that match; clamped to what each series has. */
-static bool collect_deleted(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt, struct arena *a,
-                            struct tombstones *into, bool *changed, struct err *err)
+/* Narrows *range to the time between the first and the last sample of the series. Returns false if
+ * the range touches no chunk, in which case the series needs no tombstone. */
+static bool narrow_to_series(const struct index_series *series, struct interval *range)
 {
-    struct index_series s = { 0 };
-    struct postings *p = postings_for_matchers(&b->index.source, a, ms, err);
-    bool ok = p != NULL;
-    while (ok && postings_next(p)) {
-        ok = index_series_read(&b->index, p->at, &s, err);
-        for (size_t i = 0; ok && i < s.chunks_count; i++) {
-            if (s.chunks[i].mint > maxt || s.chunks[i].maxt < mint)
-                continue;
-            int64_t first = s.chunks[0].mint, last = s.chunks[s.chunks_count - 1].maxt;
-            struct interval gone = { mint > first ? mint : first, maxt < last ? maxt : last };
-            tombstones_add(into, p->at, gone);
-            *changed = true;
-            break;
-        }
-    }
-    index_series_deinit(&s);
-    return ok;
+    /* Chunks are in time order, so only the first one that ends late enough has to be tested. */
+    size_t i = 0;
+    while (i < series->chunks_count && series->chunks[i].maxt < range->mint)
+        i++;
+    if (i == series->chunks_count || series->chunks[i].mint > range->maxt)
+        return false;
+
+    int64_t first = series->chunks[0].mint, last = series->chunks[series->chunks_count - 1].maxt;
+    range->mint = range->mint < first ? first : range->mint;
+    range->maxt = range->maxt > last ? last : range->maxt;
+    return range->mint <= range->maxt;
 }
 
 bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt, bool *changed, struct err *err)
@@ -123,7 +117,22 @@ bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int6
     fresh->t = tombstones_clone(&old->t);
     *changed = false;
     arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = collect_deleted(b, ms, mint, maxt, &a, &fresh->t, changed, err);
+
+    /* Add the new tombstones to the private copy. */
+    struct postings *matching = postings_for_matchers(&b->index.source, &a, ms, err);
+    struct index_series series = { 0 };
+    bool ok = matching != NULL;
+    while (ok && postings_next(matching)) {
+        struct interval range = { mint, maxt };
+        ok = index_series_read(&b->index, matching->at, &series, err);
+        if (ok && narrow_to_series(&series, &range)) {
+            tombstones_add(&fresh->t, matching->at, range);
+            *changed = true;
+        }
+    }
+    index_series_deinit(&series);
+
+    /* Make the copy durable before readers can see it (B2). */
     if (ok && *changed) {
         struct str dir = buf_view(&b->dir.text);
         b->meta.stats.tombstones = tombstones_count(&fresh->t);

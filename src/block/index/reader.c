@@ -12,7 +12,7 @@
 #include "block/index/format_int.h"
 #include "wire/crc.h"
 
-#define SYMBOL_STEP 8
+#define SYMBOL_STEP 4
 #define TABLE_STEP  32
 
 static bool damaged(struct err *err, const char *what)
@@ -57,39 +57,60 @@ static bool open_toc(struct index_reader *r, struct err *err)
     return true;
 }
 
+/* ---- symbols ----
+ *
+ * The section holds a count and that many length-prefixed strings. The reader divides the strings
+ * into groups of SYMBOL_STEP and records where each group starts. A section has a 32-bit length, so
+ * these positions take one byte of memory per symbol. */
+
+/* Consumes n strings, at least one, and returns the last of them. */
+static struct str take_symbols(struct cursor *c, uint32_t n)
+{
+    while (--n > 0)
+        (void)take_str(c);
+    return take_str(c);
+}
+
+/* Verifies the symbol section and fills r->symbol_groups. */
 static bool open_symbols(struct index_reader *r, struct err *err)
 {
     struct cursor c;
     if (!section(r, r->symbols_at, true, &c, err))
         return err_wrap(err, "read symbols");
-    r->symbols_count = take_be32(&c);
-    if (c.bad || r->symbols_count > cursor_left(&c)) /* a symbol takes a byte at least */
-        return damaged(err, "more symbols than bytes");
-    r->symbol_offsets = mem_alloc_array(r->symbols_count / SYMBOL_STEP + 1, sizeof *r->symbol_offsets);
-    for (uint32_t i = 0; i < r->symbols_count; i++) {
-        if (i % SYMBOL_STEP == 0)
-            r->symbol_offsets[i / SYMBOL_STEP] = (uint64_t)(c.p - r->p);
-        take_str(&c);
-    }
+    const uint8_t *body = c.p;
     r->symbols_end = (size_t)(c.end - r->p);
+
+    /* A string takes at least one byte, which bounds the allocation by the size of the file. */
+    r->symbols_count = take_be32(&c);
+    if (c.bad || r->symbols_count > cursor_left(&c))
+        return damaged(err, "more symbols than bytes");
+    r->symbol_groups = mem_realloc_array(NULL, r->symbols_count / SYMBOL_STEP + 1, sizeof(uint32_t));
+
+    uint32_t *group = r->symbol_groups;
+    for (uint32_t left = r->symbols_count, n; left > 0; left -= n) {
+        n = left < SYMBOL_STEP ? left : SYMBOL_STEP;
+        *group++ = (uint32_t)(c.p - body);
+        (void)take_symbols(&c, n);
+    }
     return !c.bad || damaged(err, "symbols end inside one");
 }
 
 bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out, struct err *err)
 {
-    struct cursor c;
-    if (r->version == 1) {
-        if (symbol < r->symbols_at || symbol >= r->symbols_end)
-            return damaged(err, "unknown symbol offset");
-        c = (struct cursor){ .p = r->p + symbol, .end = r->p + r->symbols_end };
-    } else {
+    /* A reference is a file offset in version 1 of the format, and an ordinal in later versions. */
+    uint64_t offset = symbol;
+    uint32_t strings = 1;
+    if (r->version > 1) {
         if (symbol >= r->symbols_count)
             return damaged(err, "unknown symbol");
-        c = (struct cursor){ .p = r->p + r->symbol_offsets[symbol / SYMBOL_STEP], .end = r->p + r->symbols_end };
-        for (uint32_t i = symbol % SYMBOL_STEP; i > 0; i--)
-            take_str(&c);
+        offset = r->symbols_at + 4 + r->symbol_groups[symbol / SYMBOL_STEP];
+        strings += symbol % SYMBOL_STEP;
     }
-    *out = take_str(&c);
+    if (offset < r->symbols_at || offset >= r->symbols_end)
+        return damaged(err, "unknown symbol offset");
+
+    struct cursor c = { .p = r->p + offset, .end = r->p + r->symbols_end };
+    *out = take_symbols(&c, strings);
     return !c.bad || damaged(err, "symbols end inside one");
 }
 
@@ -185,7 +206,7 @@ void index_reader_close(struct index_reader *r)
     for (size_t i = 0; i < r->names_count; i++)
         mem_free(r->names[i].samples);
     mem_free(r->names);
-    mem_free(r->symbol_offsets);
+    mem_free(r->symbol_groups);
     *r = (struct index_reader){ 0 };
 }
 

@@ -1,4 +1,4 @@
-/* The index of a block, read in place (docs/formats/tsdb.md; upstream tsdb/index/index.go). Kept in memory: every 8th
+/* The index of a block, read in place (docs/formats/tsdb.md; upstream tsdb/index/index.go). Kept in memory: every 4th
  * symbol's offset, and per label name every 32nd value's place in the postings offset table.
  *
  * The bytes are the caller's mapping and outlive the reader. Immutable once open: any thread. Checksums of the table of
@@ -27,7 +27,7 @@ struct index_reader {
     uint64_t symbols_at, series_at, series_end, table_at;
     uint32_t symbols_count;
     size_t symbols_end;
-    uint64_t *symbol_offsets; /* every 8th */
+    uint32_t *symbol_groups; /* position of every 4th symbol in the body of its section */
     size_t table_end;
     struct index_name *names; /* sorted; the pair ("","") left out */
     size_t names_count;

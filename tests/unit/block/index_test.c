@@ -10,7 +10,7 @@
 
 #include <stdio.h>
 
-enum { SERIES = 500 }; /* more than the readers' steps of 8 symbols and 32 values */
+enum { SERIES = 500 }; /* more than the readers' steps of 4 symbols and 32 values */
 
 struct world {
     struct memfs *files;
