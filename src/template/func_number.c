@@ -34,111 +34,122 @@ static bool to_float(const struct tval *a, double *v, struct err *err)
 }
 
 /* "%.4g" with a unit behind it. */
-static bool write_short(struct tval_call *c, const char *sign, double v, const char *prefix, const char *unit,
+static bool write_short(struct tval_call *c, double v, const char *prefix, const char *unit,
                         struct tval *out, struct err *err)
 {
     struct buf b;
     call_buf(c, &b);
-    buf_c(&b, sign);
     num_write_f64(&b, v, 'g', 4);
     buf_c(&b, prefix);
     buf_c(&b, unit);
     return call_result(c, &b, out, err);
 }
 
-static const char *scale_down(double *v)
+/* A system of unit prefixes. Each prefix stands for `factor` times the one before it. */
+struct prefix_system {
+    double factor;
+    const char *prefixes[17];
+    size_t count;
+    size_t none; /* index of the empty prefix */
+};
+
+static const struct prefix_system decimal_prefixes = {
+    .factor = 1000,
+    .prefixes = { "y", "z", "a", "f", "p", "n", "u", "m", "", "k", "M", "G", "T", "P", "E", "Z", "Y" },
+    .count = 17,
+    .none = 8,
+};
+
+static const struct prefix_system binary_prefixes = {
+    .factor = 1024,
+    .prefixes = { "", "ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi" },
+    .count = 9,
+    .none = 0,
+};
+
+/* Writes v with the prefix that brings its magnitude into [1, factor), or with the outermost prefix
+ * if none does. NaN and the infinities get neither a prefix nor the unit.
+ *
+ * The value is scaled one prefix at a time. A single multiplication by a power of the factor would
+ * round differently, and the fourth digit would sometimes differ from Prometheus's. */
+static bool write_prefixed(struct tval_call *c, double v, const struct prefix_system *system,
+                           const char *unit, struct tval *out, struct err *err)
 {
-    static const char *const prefixes[] = { "m", "u", "n", "p", "f", "a", "z", "y" };
-    const char *prefix = "";
-    for (size_t i = 0; i < ARRAY_LEN(prefixes) && fabs(*v) < 1; i++) {
-        prefix = prefixes[i];
-        *v *= 1000;
-    }
-    return prefix;
+    if (!isfinite(v))
+        return write_short(c, v, "", "", out, err);
+
+    size_t at = system->none;
+    for (; fabs(v) >= system->factor && at + 1 < system->count; at++)
+        v /= system->factor;
+    for (; fabs(v) < 1 && v != 0 && at > 0; at--)
+        v *= system->factor;
+    return write_short(c, v, system->prefixes[at], unit, out, err);
 }
 
 FUNC(humanize)
 {
-    static const char *const prefixes[] = { "k", "M", "G", "T", "P", "E", "Z", "Y" };
     double v;
-    const char *prefix = "";
-    if (!to_float(&args[0], &v, err))
-        return false;
-    if (v == 0 || isnan(v) || isinf(v))
-        return write_short(c, "", v, "", "", out, err);
-    if (fabs(v) < 1) {
-        prefix = scale_down(&v);
-    } else {
-        for (size_t i = 0; i < ARRAY_LEN(prefixes) && fabs(v) >= 1000; i++) {
-            prefix = prefixes[i];
-            v /= 1000;
-        }
-    }
-    return write_short(c, "", v, prefix, "", out, err);
+    return to_float(&args[0], &v, err) && write_prefixed(c, v, &decimal_prefixes, "", out, err);
 }
 
 FUNC(humanize1024)
 {
-    static const char *const prefixes[] = { "ki", "Mi", "Gi", "Ti", "Pi", "Ei", "Zi", "Yi" };
     double v;
-    const char *prefix = "";
-    if (!to_float(&args[0], &v, err))
-        return false;
-    for (size_t i = 0; i < ARRAY_LEN(prefixes) && fabs(v) >= 1024 && !isinf(v); i++) {
-        prefix = prefixes[i];
-        v /= 1024;
-    }
-    return write_short(c, "", v, prefix, "", out, err);
+    return to_float(&args[0], &v, err) && write_prefixed(c, v, &binary_prefixes, "", out, err);
 }
 
+/* Writes a minute or more as whole units, from the largest that occurs down to seconds: "2h 0m 5s".
+ * A shorter duration is written as a decimal number of seconds: "12.35s", "100ms". */
 FUNC(humanize_duration)
 {
+    static const struct {
+        int64_t seconds;
+        const char *suffix;
+    } units[] = { { 86400, "d " }, { 3600, "h " }, { 60, "m " }, { 1, "s" } };
+
     double v;
     if (!to_float(&args[0], &v, err))
         return false;
-    if (isnan(v) || isinf(v))
-        return write_short(c, "", v, "", "", out, err);
-    if (v == 0)
-        return write_short(c, "", v, "", "s", out, err);
-    if (fabs(v) < 1) {
-        const char *prefix = scale_down(&v);
-        return write_short(c, "", v, prefix, "s", out, err);
-    }
-    const char *sign = v < 0 ? "-" : "";
-    v = fabs(v);
-    int64_t s = v >= 9.2e18 ? INT64_MAX : (int64_t)v;
-    int64_t days = s / 86400, hours = s / 3600 % 24, minutes = s / 60 % 60;
-    if (s < 60)
-        return write_short(c, sign, v, "", "s", out, err);
+    if (!isfinite(v) || fabs(v) < 60)
+        return write_prefixed(c, v, &decimal_prefixes, "s", out, err);
+
     struct buf b;
     call_buf(c, &b);
-    buf_c(&b, sign);
-    if (days != 0)
-        buf_printf(&b, "%lldd ", (long long)days);
-    if (days != 0 || hours != 0)
-        buf_printf(&b, "%lldh ", (long long)hours);
-    buf_printf(&b, "%lldm %llds", (long long)minutes, (long long)(s % 60));
+    if (v < 0)
+        buf_byte(&b, '-');
+
+    int64_t total = fabs(v) < 0x1p63 ? (int64_t)fabs(v) : INT64_MAX, rest = total;
+    for (size_t i = 0; i < ARRAY_LEN(units); i++) {
+        if (total < units[i].seconds)
+            continue;
+        buf_i64(&b, rest / units[i].seconds);
+        buf_c(&b, units[i].suffix);
+        rest %= units[i].seconds;
+    }
     return call_result(c, &b, out, err);
 }
 
 FUNC(humanize_percentage)
 {
     double v;
-    return to_float(&args[0], &v, err) && write_short(c, "", v * 100, "", "%", out, err);
+    return to_float(&args[0], &v, err) && write_short(c, v * 100, "", "%", out, err);
 }
 
-/* Seconds as nanoseconds, if they fit. */
-static bool to_nanoseconds(double v, const char *what, int64_t *ns, struct err *err)
+/* Converts seconds to nanoseconds, or fails if the result does not fit. The error names `what`. */
+static bool to_nanoseconds(double seconds, const char *what, int64_t *ns, struct err *err)
 {
-    char text[NUM_F64_MAX];
-    double scaled = v * 1e9;
-    if (!isfinite(v))
+    double scaled = seconds * 1e9;
+    if (scaled >= -0x1p63 && scaled < 0x1p63) {
+        *ns = (int64_t)scaled;
+        return true;
+    }
+
+    if (!isfinite(seconds))
         return call_fail(err, "value is NaN or Inf");
-    if (!(scaled >= -9223372036854775808.0 && scaled < 9223372036854775808.0))
-        return call_fail(err, "%.*s cannot be represented as a nanoseconds %s since it overflows int64",
-                         (int)num_format_f64(text, v), text, what);
-    *ns = (int64_t)scaled;
-    return true;
+    char text[NUM_F64_MAX];
+    int length = (int)num_format_f64(text, seconds);
+    return call_fail(err, "%.*s cannot be represented as a nanoseconds %s since it overflows int64",
+                     length, text, what);
 }
 
 static bool timestamp(double v, struct tval *out, struct err *err)
@@ -158,7 +169,7 @@ FUNC(humanize_timestamp)
     if (!to_float(&args[0], &v, err))
         return false;
     if (isnan(v) || isinf(v))
-        return write_short(c, "", v, "", "", out, err);
+        return write_short(c, v, "", "", out, err);
     if (!timestamp(v, &t, err))
         return false;
     struct buf b;
