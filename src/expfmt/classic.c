@@ -39,9 +39,9 @@ void classic_bucket(struct classic *c, double le, double count)
 
 void classic_count(struct classic *c, double count)
 {
-    c->broken |= count < 0;
-    c->count = count;
+    c->broken |= count < 0; /* A later line with a valid count does not repair this. */
     c->has_count = true;
+    c->count = count;
 }
 
 static bool is_whole(double v)
@@ -75,19 +75,24 @@ static size_t make_spans(const struct classic *c, struct histogram_span *spans, 
     return n;
 }
 
-bool classic_convert(struct classic *c, struct arena *a, const struct int_histogram **h, const struct float_histogram **fh)
+bool classic_convert(struct classic *c, struct arena *a, const struct int_histogram **h,
+                     const struct float_histogram **fh)
 {
     *h = NULL;
     *fh = NULL;
+
+    /* The count and the +Inf bucket state the same total, so either can stand in for the other.
+     * classic_bucket() ignores the bucket if the target has exposed one. */
     if (!c->has_count && c->n > 0)
         c->count = c->v[c->n - 1].count;
-    if (c->n == 0 || c->v[c->n - 1].le != (double)INFINITY)
-        classic_bucket(c, INFINITY, c->count);
+    classic_bucket(c, INFINITY, c->count);
     if (c->broken || c->v[c->n - 1].count != c->count)
         return false;
-    bool whole = is_whole(c->count);
-    for (size_t i = 0; whole && i < c->n; i++)
-        whole = is_whole(c->v[i].count);
+
+    bool whole = true;
+    for (size_t i = 0; i < c->n; i++)
+        whole &= is_whole(c->v[i].count);
+
     struct histogram_span *spans = arena_alloc_array(a, c->n, sizeof *spans);
     size_t *kept = arena_alloc_array(a, c->n, sizeof *kept), spans_n, n = make_spans(c, spans, &spans_n, kept);
     double *bounds = arena_alloc_array(a, c->n, sizeof *bounds);
