@@ -3,29 +3,34 @@
 
 #include "base/mem.h"
 
-static void write_accept(const struct scrape_config *c, struct buf *b)
+/* The media range of each protocol, from "Scrape protocol content negotiation" in the Prometheus
+ * documentation. Only the 1.0.0 text formats take an escaping parameter. */
+static const struct {
+    const char *range;
+    bool has_escaping;
+} media_ranges[SCRAPE_PROTOCOLS] = {
+    [SCRAPE_PROTO] = { "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;"
+                       "encoding=delimited", false },
+    [SCRAPE_OPENMETRICS_1_0_0] = { "application/openmetrics-text;version=1.0.0", true },
+    [SCRAPE_OPENMETRICS_0_0_1] = { "application/openmetrics-text;version=0.0.1", false },
+    [SCRAPE_TEXT_1_0_0] = { "text/plain;version=1.0.0", true },
+    [SCRAPE_TEXT_0_0_4] = { "text/plain;version=0.0.4", false },
+};
+
+/* The quality value of each position in the header. The last one is needed for the wildcard. */
+static const char *const qualities[SCRAPE_PROTOCOLS + 1] = { "0.6", "0.5", "0.4", "0.3", "0.2", "0.1" };
+
+/* Writes the Accept header of a job: its protocols in order of preference, then a wildcard. */
+static void write_accept(const struct scrape_config *config, struct buf *out)
 {
-    static const struct {
-        const char *type;
-        bool escaping; /* only the newer text formats know it */
-    } protocols[SCRAPE_PROTOCOLS] = {
-        [SCRAPE_PROTO] = { "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited", false },
-        [SCRAPE_OPENMETRICS_1_0_0] = { "application/openmetrics-text;version=1.0.0", true },
-        [SCRAPE_OPENMETRICS_0_0_1] = { "application/openmetrics-text;version=0.0.1", false },
-        [SCRAPE_TEXT_1_0_0] = { "text/plain;version=1.0.0", true },
-        [SCRAPE_TEXT_0_0_4] = { "text/plain;version=0.0.4", false },
-    };
-    static const char *const escapings[] = { [ESCAPE_ALLOW_UTF8] = "allow-utf-8", [ESCAPE_UNDERSCORES] = "underscores",
-                                             [ESCAPE_DOTS] = "dots", [ESCAPE_VALUES] = "values" };
-    int weight = SCRAPE_PROTOCOLS + 1;
-    ASSERT(c->protocols_count <= SCRAPE_PROTOCOLS); /* so weights are one digit, and not 0 */
-    for (size_t i = 0; i < c->protocols_count; i++) {
-        buf_c(b, protocols[c->protocols[i]].type);
-        if (protocols[c->protocols[i]].escaping)
-            buf_printf(b, ";escaping=%s", escapings[c->escaping]);
-        buf_printf(b, ";q=0.%d,", weight--);
+    for (size_t i = 0; i < config->protocols_count; i++) {
+        enum scrape_protocol protocol = config->protocols[i];
+        buf_c(out, media_ranges[protocol].range);
+        if (media_ranges[protocol].has_escaping)
+            buf_printf(out, ";escaping=%.*s", STR_ARG(name_escaping_text(config->escaping)));
+        buf_printf(out, ";q=%s,", qualities[i]);
     }
-    buf_printf(b, "*/*;q=0.%d", weight);
+    buf_printf(out, "*/*;q=%s", qualities[config->protocols_count]);
 }
 
 struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owner, void (*release)(void *owner))
