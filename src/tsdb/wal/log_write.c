@@ -221,15 +221,16 @@ static void frame(struct wal *w, const struct wal_item *item)
     }
 }
 
-static bool fits(const struct wal *w, size_t n)
+/* Returns the offset at which a record of n bytes ends if frame() starts it at offset `start`. The
+ * record takes one fragment header for each page that it touches. */
+static uint64_t record_end(uint64_t start, size_t n)
 {
-    uint64_t end = end_of(w), pages = w->segment_bytes / WAL_PAGE_BYTES, done = end / WAL_PAGE_BYTES;
-    if (done >= pages)
-        return false;
-    ASSERT(WAL_PAGE_BYTES - end % WAL_PAGE_BYTES >= WAL_FRAGMENT_HEADER); /* frame() pads what is less */
-    uint64_t left = WAL_PAGE_BYTES - end % WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER;
-    left += (WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER) * (pages - done - 1);
-    return n <= left;
+    const uint64_t page_payload = WAL_PAGE_BYTES - WAL_FRAGMENT_HEADER;
+
+    /* Count the bytes that the first page already holds as if they were part of the record. */
+    uint64_t payload = start % WAL_PAGE_BYTES + n;
+    uint64_t pages = payload == 0 ? 1 : (payload - 1) / page_payload + 1;
+    return start + n + pages * WAL_FRAGMENT_HEADER;
 }
 
 bool wal_log(struct wal *w, const struct wal_item *items, size_t n, struct err *err)
@@ -242,7 +243,9 @@ bool wal_log(struct wal *w, const struct wal_item *items, size_t n, struct err *
     if (ok) {
         for (size_t i = 0; i < n; i++) {
             struct err why = { 0 };
-            if (!w->is_stalled && end_of(w) > 0 && !fits(w, items[i].bytes.n) && !cut(w, &why))
+            uint64_t start = end_of(w);
+            bool full = start > 0 && record_end(start, items[i].bytes.n) > w->segment_bytes;
+            if (full && !w->is_stalled && !cut(w, &why))
                 stall(w, &why);
             frame(w, &items[i]);
         }
