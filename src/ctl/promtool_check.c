@@ -53,33 +53,36 @@ struct promtool_lint promtool_read_lint(struct ctl *c, bool of_config)
 
 /* ---- What a configuration names ---- */
 
-static bool check_exists(struct str path, const char *what, struct err *err)
+/* Checks the files from which an HTTP client reads its credentials. Each must exist, unless only
+ * syntax is checked, and a certificate file and a key file must be configured together. */
+static bool check_credential_files(const struct ctl *c, const struct http_client_config *http,
+                                   struct err *err)
 {
-    struct fs_stat st;
-    if (path.n == 0 || fs_posix()->stat(fs_posix(), path, &st, err))
-        return true;
-    return err_wrap(err, "error checking %s %s", what, bind_quote(path).text);
-}
+    const struct http_tls_config *tls = &http->tls_config;
+    const struct {
+        const char *role;
+        struct str path;
+        const char *missing_partner; /* NULL if the file needs no partner or has it */
+    } files[] = {
+        { "authorization credentials or bearer token",
+          http->authorization ? http->authorization->credentials_file : STR_EMPTY, NULL },
+        { "client cert", tls->cert_file, tls->key_file.n ? NULL : "client key" },
+        { "client key", tls->key_file, tls->cert_file.n ? NULL : "client cert" },
+    };
 
-static bool check_tls(const struct http_tls_config *tls, bool syntax_only, struct err *err)
-{
-    if (tls->cert_file.n && !tls->key_file.n)
-        return err_set(err, ERR_INVALID, "client cert file %s specified without client key file",
-                       bind_quote(tls->cert_file).text);
-    if (tls->key_file.n && !tls->cert_file.n)
-        return err_set(err, ERR_INVALID, "client key file %s specified without client cert file",
-                       bind_quote(tls->key_file).text);
-    return syntax_only || (check_exists(tls->cert_file, "client cert file", err) &&
-                           check_exists(tls->key_file, "client key file", err));
-}
-
-static bool check_job(struct ctl *c, const struct scrape_config *job, struct err *err)
-{
-    const struct http_authorization *a = job->http.authorization;
-    bool syntax_only = c->f.p.syntax_only;
-    return (syntax_only || !a ||
-            check_exists(a->credentials_file, "authorization credentials or bearer token file", err)) &&
-           check_tls(&job->http.tls_config, syntax_only, err) && promtool_check_targets(c, job, err);
+    struct fs *fs = fs_posix();
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        struct str path = files[i].path;
+        struct fs_stat unused;
+        if (path.n == 0)
+            continue;
+        if (files[i].missing_partner)
+            return err_set(err, ERR_INVALID, "%s file %s specified without %s file", files[i].role,
+                           bind_quote(path).text, files[i].missing_partner);
+        if (!c->f.p.syntax_only && !fs->stat(fs, path, &unused, err))
+            return err_wrap(err, "error checking %s file %s", files[i].role, bind_quote(path).text);
+    }
+    return true;
 }
 
 /* The files of all patterns. One that is no pattern must be there. */
@@ -120,7 +123,8 @@ static bool check_parts(struct ctl *c, const struct prometheus_config *p, struct
     if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) || (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
         return false;
     for (size_t i = 0; i < p->jobs_count; i++)
-        if (!check_job(c, p->jobs[i], err))
+        if (!check_credential_files(c, &p->jobs[i]->http, err) ||
+            !promtool_check_targets(c, p->jobs[i], err))
             return false;
     for (size_t i = 0; i < p->alerting.alertmanagers_count; i++)
         if (!promtool_check_alertmanagers(c, &p->alerting.alertmanagers[i], err))
@@ -128,51 +132,80 @@ static bool check_parts(struct ctl *c, const struct prometheus_config *p, struct
     return true;
 }
 
-static void lint_jobs(struct ctl *c, const struct prometheus_config *p, int64_t lookback_ms, struct promtool_verdict *verdict)
-{
-    for (size_t i = 0; lookback_ms > 0 && i < p->jobs_count; i++) {
-        struct buf interval = { 0 };
-        if (p->jobs[i]->interval_ms < lookback_ms)
-            continue;
-        duration_write(&interval, p->jobs[i]->interval_ms);
-        promtool_complain(c, "  FAILED: too long scrape interval found, data point will be marked as stale - job: %.*s, "
-                             "interval: %.*s\n",
-                          STR_ARG(p->jobs[i]->job_name), STR_ARG(buf_view(&interval)));
-        buf_deinit(&interval);
-        verdict->failed = true;
-        return;
-    }
-}
+/* What the check of one configuration file found. All memory is in the command's arena. */
+struct config_report {
+    struct err error;                 /* ERR_NONE if the file is valid */
+    struct promtool_files rule_files; /* empty if only syntax is checked */
+    struct str slow_job;              /* the first job whose series go stale between scrapes */
+    int64_t slow_interval_ms;         /* its scrape interval; 0 if there is no such job */
+};
 
-static void check_one(struct ctl *c, struct str path, const struct promtool_lint *lint, struct promtool_verdict *verdict)
+/* Loads and checks one file. A lookback_ms of 0 disables the search for a slow job. */
+static struct config_report inspect_config(struct ctl *c, struct str path, int64_t lookback_ms)
 {
-    struct err err = { 0 };
-    struct promtool_files rule_files = { 0 };
-    buf_printf(&c->out, "Checking %.*s\n", STR_ARG(path));
-    struct config *config = load_whole(c, path, &err);
-    bool ok = config && check_parts(c, &config->prometheus, &rule_files, &err);
-    if (!ok) {
-        promtool_complain(c, "  FAILED: %s\n", err.text);
-        verdict->failed = verdict->errors = true;
-    } else {
-        if (rule_files.n)
-            buf_printf(&c->out, "  SUCCESS: %zu rule files found\n", rule_files.n);
-        buf_printf(&c->out, " SUCCESS: %.*s is valid prometheus config file syntax\n", STR_ARG(path));
-    }
-    buf_byte(&c->out, '\n');
-    if (ok && !c->f.p.syntax_only) {
-        lint_jobs(c, &config->prometheus, lint->lookback_ms, verdict);
-        promtool_check_rule_files(c, (struct str_list){ rule_files.v, rule_files.n }, lint->duplicates, verdict);
+    struct config_report report = { 0 };
+    struct config *config = load_whole(c, path, &report.error);
+    if (!config)
+        return report;
+
+    const struct prometheus_config *p = &config->prometheus;
+    if (check_parts(c, p, &report.rule_files, &report.error) && lookback_ms > 0) {
+        size_t i = 0;
+        while (i < p->jobs_count && p->jobs[i]->interval_ms < lookback_ms)
+            i++;
+        if (i < p->jobs_count) {
+            report.slow_job = arena_printf(c->arena, "%.*s", STR_ARG(p->jobs[i]->job_name));
+            report.slow_interval_ms = p->jobs[i]->interval_ms;
+        }
     }
     config_release(config);
+    return report;
+}
+
+/* Prints a report in promtool's format, which scripts parse. */
+static void print_config_report(struct ctl *c, struct str path, const struct config_report *report)
+{
+    if (report->error.code != ERR_NONE) {
+        promtool_complain(c, "  FAILED: %s\n", report->error.text);
+        buf_byte(&c->out, '\n');
+        return;
+    }
+
+    if (report->rule_files.n > 0)
+        buf_printf(&c->out, "  SUCCESS: %zu rule files found\n", report->rule_files.n);
+    buf_printf(&c->out, " SUCCESS: %.*s is valid prometheus config file syntax\n\n", STR_ARG(path));
+
+    if (report->slow_interval_ms > 0) {
+        struct buf interval = { 0 };
+        duration_write(&interval, report->slow_interval_ms);
+        promtool_complain(c,
+                          "  FAILED: too long scrape interval found, data point will be marked as "
+                          "stale - job: %.*s, interval: %s\n",
+                          STR_ARG(report->slow_job), interval.p);
+        buf_deinit(&interval);
+    }
 }
 
 int promtool_check_config(struct ctl *c)
 {
     struct promtool_lint lint = promtool_read_lint(c, true);
     struct promtool_verdict verdict = { .failed = false };
-    for (size_t i = 0; i < c->f.files.n; i++)
-        check_one(c, c->f.files.v[i], &lint, &verdict);
+    int64_t lookback_ms = c->f.p.syntax_only ? 0 : lint.lookback_ms;
+
+    for (size_t i = 0; i < c->f.files.n; i++) {
+        struct str path = c->f.files.v[i];
+        buf_printf(&c->out, "Checking %.*s\n", STR_ARG(path));
+        struct config_report report = inspect_config(c, path, lookback_ms);
+        print_config_report(c, path, &report);
+
+        bool invalid = report.error.code != ERR_NONE;
+        verdict.errors |= invalid;
+        verdict.failed |= invalid || report.slow_interval_ms > 0;
+        if (!invalid) {
+            struct str_list rule_files = { report.rule_files.v, report.rule_files.n };
+            promtool_check_rule_files(c, rule_files, lint.duplicates, &verdict);
+        }
+    }
     return promtool_code(c, &verdict);
 }
 

@@ -65,7 +65,7 @@ static void lint_units(struct problems *p, const struct page_family *f)
     while (rest.n && str_split(&rest, '_', &word) && !(unit = find_unit(word)))
         ;
     if (unit && !str_eq(word, unit->base))
-        blame(p, f, "use base unit \"%.*s\" instead of \"%.*s\"", STR_ARG(unit->base), STR_ARG(word));
+        blame(p, f, "is measured in %.*s; convert it to %.*s", STR_ARG(word), STR_ARG(unit->base));
 }
 
 /* Between underscores or at the end, without case. */
@@ -91,24 +91,24 @@ static void lint_name(struct problems *p, const struct page_family *f)
     bool counter = f->type == EXPFMT_COUNTER, histogram = f->type == EXPFMT_TYPE_HISTOGRAM, summary = f->type == EXPFMT_SUMMARY;
     bool total = str_ends(f->name, STR("_total")), typed = f->type != EXPFMT_UNKNOWN;
     if (counter && !total)
-        blame(p, f, "counter metrics should have \"_total\" suffix");
+        blame(p, f, "is a counter, but its name does not end in _total");
     if (typed && !counter && total)
-        blame(p, f, "non-counter metrics should not have \"_total\" suffix");
+        blame(p, f, "ends in _total, which is reserved for counters");
     if (typed && !histogram && str_ends(f->name, STR("_bucket")))
-        blame(p, f, "non-histogram metrics should not have \"_bucket\" suffix");
+        blame(p, f, "ends in _bucket, which is reserved for histograms");
     if (typed && !histogram && !summary && str_ends(f->name, STR("_count")))
-        blame(p, f, "non-histogram and non-summary metrics should not have \"_count\" suffix");
+        blame(p, f, "ends in _count, which is reserved for histograms and summaries");
     if (typed && !histogram && !summary && str_ends(f->name, STR("_sum")))
-        blame(p, f, "non-histogram and non-summary metrics should not have \"_sum\" suffix");
+        blame(p, f, "ends in _sum, which is reserved for histograms and summaries");
     if (typed && has_word(f->name, expfmt_type_text(f->type)))
-        blame(p, f, "metric name should not include type '%.*s'", STR_ARG(expfmt_type_text(f->type)));
+        blame(p, f, "repeats its type (%.*s) in its name", STR_ARG(expfmt_type_text(f->type)));
     if (str_find_byte(f->name, ':') != STR_NPOS)
-        blame(p, f, "metric names should not contain ':'");
+        blame(p, f, "contains a colon, which is reserved for recording rules");
     if (is_camel_case(f->name))
-        blame(p, f, "metric names should be written in 'snake_case' not 'camelCase'");
+        blame(p, f, "has a camelCase name; separate words with underscores");
     for (size_t i = 0; i < ARRAY_LEN(abbreviations); i++)
         if (has_word(f->name, abbreviations[i]))
-            blame(p, f, "metric names should not contain abbreviated units");
+            blame(p, f, "abbreviates a unit; spell the unit out");
 }
 
 static void lint_labels(struct problems *p, const struct page_family *f)
@@ -117,11 +117,11 @@ static void lint_labels(struct problems *p, const struct page_family *f)
         for (size_t k = 0; k < m->labels.n; k++) {
             struct str name = m->labels.v[k].name;
             if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_TYPE_HISTOGRAM && str_eq(name, STR("le")))
-                blame(p, f, "non-histogram metrics should not have \"le\" label");
+                blame(p, f, "has the label le, which is reserved for histograms");
             if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_SUMMARY && str_eq(name, STR("quantile")))
-                blame(p, f, "non-summary metrics should not have \"quantile\" label");
+                blame(p, f, "has the label quantile, which is reserved for summaries");
             if (is_camel_case(name))
-                blame(p, f, "label names should be written in 'snake_case' not 'camelCase'");
+                blame(p, f, "has a camelCase label; separate words with underscores");
         }
 }
 
@@ -132,7 +132,7 @@ static void lint_duplicates(struct problems *p, const struct page_family *f)
         struct buf key = { 0 };
         labels_write(&key, m->labels);
         if (map_put(&seen, arena_str_take(p->arena, &key), p))
-            blame(p, f, "metric not unique");
+            blame(p, f, "has two series with the same labels");
     }
     map_deinit(&seen);
 }
@@ -149,7 +149,7 @@ static size_t lint(struct ctl *c, const struct page_family *page)
     struct problems p = { .arena = c->arena };
     for (const struct page_family *f = page; f; f = f->next) {
         if (!f->has_help)
-            blame(&p, f, "no help text");
+            blame(&p, f, "has no HELP line");
         lint_units(&p, f);
         lint_name(&p, f);
         lint_labels(&p, f);

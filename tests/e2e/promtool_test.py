@@ -150,10 +150,10 @@ def test_metrics_are_linted_and_counted():
     got = ask(TOCSINCTL, scratch(), "check", "metrics", "--extended", stdin=page)
     assert got.returncode == 3
     assert got.stderr.splitlines() == [
-        'disk_kilobytes use base unit "bytes" instead of "kilobytes"',
-        'reqs counter metrics should have "_total" suffix',
-        "reqs label names should be written in 'snake_case' not 'camelCase'",
-        "reqs no help text"], got.stderr
+        "disk_kilobytes is measured in kilobytes; convert it to bytes",
+        "reqs has a camelCase label; separate words with underscores",
+        "reqs has no HELP line",
+        "reqs is a counter, but its name does not end in _total"], got.stderr
     assert [line.split() for line in got.stdout.splitlines()] == [
         ["Metric", "Cardinality", "Percentage"], ["h", "3", "60.00%"], ["reqs", "1", "20.00%"], ["disk_kilobytes", "1", "20.00%"],
         ["Total", "5", "100%"]], got.stdout
