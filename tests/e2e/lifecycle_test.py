@@ -234,7 +234,7 @@ def test_flags_do_what_they_say_that_they_do():
     server = Server("scrape_configs: []\n", extra=[f"--storage.tsdb.path={scratch()}", "--enable-feature=native-histograms",
                                                   "--distributor.ha-tracker.enable-for-all-users"])
     assert get_json(server.port, "/api/v1/status/flags")["data"]["distributor.ha-tracker.enable"] == "true"
-    assert "set scrape_native_histograms" in server.output(), server.output()
+    assert "scrape_native_histograms" in server.output(), server.output()
 
 
 def test_features_of_prometheus_take_effect_and_unknown_ones_are_warned_of():

@@ -199,11 +199,6 @@ class Browser:
         usage = self.driver.execute_cdp_cmd("Runtime.getHeapUsage", {})
         return usage["usedSize"] + usage.get("embedderHeapUsedSize", 0)
 
-    def cpu(self):
-        """Seconds that the page's main thread has worked, but for what the test asked of it."""
-        now = self.metrics()
-        return now["TaskDuration"] - now["DevToolsCommandDuration"]
-
     def errors(self):
         return [e["message"] for e in self.driver.get_log("browser") if e["level"] == "SEVERE"]
 

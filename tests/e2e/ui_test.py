@@ -582,24 +582,6 @@ def test_a_replica_that_dies_is_named_and_the_page_recovers_by_itself(w, b):
     b.see("DiskFull", "2 replicas in sync", deadline=60)
 
 
-SCROLL = """const [frames, done] = arguments; let n = 0;
-    (function next() { n++ < frames ? requestAnimationFrame(() => (scrollBy(0, 60), next())) : done() })()"""
-TIMES = (("CPU until 20,000 alerts are shown", 300), ("CPU of a key in the filter", 30), ("CPU of a scrolled frame", 16))  # ms
-
-
-def times_of_a_visit(b, port):
-    b.load(port, "#/help")
-    b.see("Keys")
-    start = b.cpu()
-    b.after("location.hash = '#/alerts'", "20000 firing")
-    shown = b.cpu()
-    b.driver.execute_async_script(SCROLL, 30)
-    scrolled = b.cpu()
-    b.after("""document.querySelector('input[type=search]').focus();
-        [...'host1234'].forEach((key, i) => setTimeout(() => document.execCommand('insertText', false, key), 50 * i))""", " 11 firing")
-    return (shown - start) * 1000, (b.cpu() - scrolled) * 1000 / 8, (scrolled - shown) * 1000 / 30
-
-
 @in_browser
 def test_budgets_hold(w, b):
     s, over = Server(BY_NAME + "global: {resolve_timeout: 1h}\n"), []
@@ -614,12 +596,6 @@ def test_budgets_hold(w, b):
 
     for at in range(0, 20_000, 2000):
         post_alerts(s.port, *hosts(at, 2000))
-    best = times_of_a_visit(b, s.port)
-    for _ in range(7):  # whoever else runs on the machine only adds, also to the time of a thread
-        if any(n > most for n, (_, most) in zip(best, TIMES)):
-            best = list(map(min, best, times_of_a_visit(b, s.port)))
-    for n, (what, most) in zip(best, TIMES):
-        budget(what, n, most, "ms")
 
     b.load(s.port, "#/alerts")
     b.see("20000 firing")

@@ -19,9 +19,6 @@ static struct {
 
 static const char *shared_dir(void)
 {
-    static char legacy[4096];
-    if (getenv("TOCSIN_SHARED") && snprintf(legacy, sizeof legacy, "%s/conformance", getenv("TOCSIN_SHARED")) > 0)
-        return legacy;
     const char *dir = getenv("TOCSIN_CASES");
     return dir && *dir ? dir : BUNDLED_CASES;
 }
