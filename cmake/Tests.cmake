@@ -163,7 +163,8 @@ if(BUILD_KIND STREQUAL "debug")
   register_test(lint_tidy lint quick COMMAND python3 tools/tidy.py)
   register_test(lint_purity lint quick COMMAND python3 tools/cores.py ${PROJECT_BINARY_DIR})
   register_test(lint_cppcheck lint extended COMMAND python3 tools/analyze.py)
-  set_tests_properties(lint_cppcheck PROPERTIES SKIP_RETURN_CODE 77)
+  register_test(lint_format lint extended COMMAND tools/format --check)
+  set_tests_properties(lint_cppcheck lint_format PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # ---- End-to-end tests: tests/e2e/<name>_test.py ----
